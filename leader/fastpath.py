@@ -12,9 +12,11 @@ import time
 from _socket import SO_SNDTIMEO, SOL_SOCKET
 from os import environ
 
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
 from leader.base.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, may_exist
 
+SECOND_NS, MILLISECOND_NS = 10**9, 10**6
+"""Copies from `base/durations.py`, which would be one more module to load."""
 EXIT_LEADER, EXIT_NOT_LEADER, EXIT_USAGE, EXIT_UNKNOWN = 0, 1, 2, 3
 LEADING, NOT_FOUND, NOT_LEADING = 200, 404, 503
 DEFAULT_TIMEOUT_MS = 1000

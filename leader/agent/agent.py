@@ -22,6 +22,7 @@ from leader.agent.status import AgentStatus
 from leader.agent.subscription import subscribe_to_cluster
 from leader.alerts.mute_service import MuteService
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.catch_up.owed_line_recorder import OwedLineRecorder
@@ -40,7 +41,6 @@ from leader.election.lease_files import LeaseFileWriter
 from leader.election.notifications import HandoverAnnouncer, LeaseNotificationBatcher, ReceivedNotification
 from leader.election.rules.calls import HandoverAnnouncement, RawNodeRegistryEntry
 from leader.election.rules.events import (
-    NS_PER_MS,
     LeadershipEndCause,
     LeaseRecordPublished,
     NodeRegistryRead,
@@ -89,7 +89,7 @@ class Agent:
         self._incarnation = secrets.token_hex(16)
         addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
         self.registry = NodeRegistry({address: name for name, address in addresses.items()})
-        self.lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self.lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
         self.is_reloaded = False
         self.features = AgentFeatures(config, self.registry)
         self.shutdown_signal = ShutdownSignal()

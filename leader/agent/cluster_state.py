@@ -4,6 +4,7 @@ from functools import cache
 
 from leader.agent.features import AgentFeatures
 from leader.base import clock
+from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import ClusterStatusView
 from leader.catch_up.owed_lines import fingerprint
 from leader.job_history.service import JobManagementService
@@ -32,7 +33,7 @@ from leader.model.services import ServiceStatus, service_statuses
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 
-NODE_RETURN_TIMEOUT_NS = 5 * clock.MINUTE_NS
+NODE_RETURN_TIMEOUT_NS = 5 * MINUTE_NS
 """How long the alerts of a deregistered node stay open. It allows for a reboot."""
 
 

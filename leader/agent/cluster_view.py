@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping
 
 from leader.agent.features import AgentFeatures
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.config.model import Config
 from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS
 from leader.election.worker_group import RedisWorkerGroup
 from leader.membership.entry import FAILED_PREFIX
 from leader.membership.registry import NodeRegistry
@@ -32,7 +32,7 @@ class AgentClusterView:
         read_state: Callable[[], ClusterState],
     ) -> None:
         self._node = config.node.name
-        self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
         self._electors = electors
         self._servers = servers
         self._registry = registry

@@ -23,7 +23,7 @@ from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA, SafeguardService
 from leader.alerts.service import AlertService
-from leader.base.clock import MINUTE_NS
+from leader.base.durations import MINUTE_NS
 from leader.base.scheduling import run_in_thread
 from leader.catch_up.service import CatchUpService
 from leader.catch_up.start_reports import START_REPORT_SCHEMA

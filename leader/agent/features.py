@@ -10,7 +10,8 @@ from leader.agent.counters import AgentEventCounters
 from leader.agent.supervisor import SupervisedFeature
 from leader.alerts.safeguard_service import SafeguardService
 from leader.alerts.service import AlertService, full_check_interval_s
-from leader.base.clock import SECOND_MS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import JobView, LeadershipPeriodView
 from leader.base.steps import Steps

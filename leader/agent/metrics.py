@@ -19,7 +19,7 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from leader.agent.counters import INCIDENTS, AgentMetricCounters
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionView, RedisServerView
 from leader.base.steps import STEPS_PER_SLICE, Steps

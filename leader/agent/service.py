@@ -25,13 +25,12 @@ from leader.agent.interpreter import tune_interpreter
 from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
 from leader.agent.systemd import SystemdNotifier
-from leader.base.clock import MINUTE_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.files import FileLock
 from leader.base.logs import log
 from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
 from leader.config.model import Config
 from leader.election.configuration import compatibility_key
-from leader.election.rules.events import NS_PER_MS
 from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id
 from leader.errors import ConfigurationError, LeaderError, Refused
@@ -307,7 +306,7 @@ class AgentProcessRunner:
             except ConfigurationError as error:
                 _reject_reload(agent, error)
                 return
-            await agent.successor_waiter.wait(compatibility_key(config).watched_lease_ms * NS_PER_MS)
+            await agent.successor_waiter.wait(compatibility_key(config).watched_lease_ms * MILLISECOND_NS)
             self._restart(agent, resources, approved=config)
 
         if self._pending_reload is not None:

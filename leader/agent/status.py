@@ -7,6 +7,7 @@ from leader import __version__
 from leader.agent import view
 from leader.agent.features import AgentFeatures
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.plurals import format_count, format_server_share
 from leader.base.sanitize import printable
 from leader.base.snapshot import FIRST_CHECK_PENDING, ClusterStatusView, JobView, NodeView
@@ -16,7 +17,7 @@ from leader.election.configuration import quorum_voters
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.leadership_status import describe_conflict
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.membership.registry import NodeRegistry
@@ -53,7 +54,7 @@ class AgentStatus:
         self._controller = controller
         self._features = features
         self._records = records
-        self._starting_until = clock.now_ns() + max(MIN_STARTUP_MS, self._lease_ms) * NS_PER_MS
+        self._starting_until = clock.now_ns() + max(MIN_STARTUP_MS, self._lease_ms) * MILLISECOND_NS
 
     def running_quorum(self) -> ActiveQuorumConfig:
         """Return the Redis quorum configuration in use, for checking that a new one is safe to load."""
@@ -115,7 +116,9 @@ class AgentStatus:
             return True
         # Before the registry is read, every run on another node looks interrupted.
         nodes = self._registry.nodes()
-        live = (name for name, (seen_at, _) in nodes.items() if now - seen_at < self._lease_ms * NS_PER_MS)
+        live = (
+            name for name, (seen_at, _) in nodes.items() if now - seen_at < self._lease_ms * MILLISECOND_NS
+        )
         unread = {
             n.node for n in self._features.inventories().values() if n.status.is_stale and not n.inventory
         }
@@ -149,7 +152,7 @@ class AgentStatus:
 
         The check fails if an election timer is overdue by a whole lease period.
         """
-        return clock.now_ns() - self._driver.wake_at < self._lease_ms * NS_PER_MS
+        return clock.now_ns() - self._driver.wake_at < self._lease_ms * MILLISECOND_NS
 
 
 def quorum_summary(responding: int, instances: int, spare: int) -> str:

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.logs import log
 from leader.base.scheduling import CoalescingTimer, wait_for_event
 from leader.base.steps import Steps
@@ -249,7 +250,7 @@ class SupervisedFeature(Generic[Component]):
 
     async def _probation(self, scope: FeatureScope) -> None:
         """Report the feature as up once a persistent fault would have occurred again."""
-        deadline = clock.now_ns() + MAX_PROBATION_S * clock.SECOND_NS
+        deadline = clock.now_ns() + MAX_PROBATION_S * SECOND_NS
         await asyncio.sleep(self._probation_s)
         while self._failed_callback not in (None, *scope.completed_callbacks) and clock.now_ns() < deadline:
             await wait_for_event(scope.failed, MIN_RESTART_DELAY_S)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.plurals import format_server_share
 from leader.base.snapshot import (
     NO_LEADER_YET,
@@ -16,7 +17,7 @@ from leader.base.snapshot import (
 from leader.election.leadership_status import describe_conflict, leadership
 from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from leader.election.worker import RedisElectionWorker
 
@@ -34,12 +35,12 @@ def election_view(elector: Elector, now: Instant) -> ElectionView:
         role=elector.role(now),
         leader=status.holder,
         term=status.term or elector.election_state.known_term,
-        since_ms=max(0, now - elector.role_since) // NS_PER_MS,
+        since_ms=max(0, now - elector.role_since) // MILLISECOND_NS,
         remaining_ms=status.remaining_ms,
         priority=elector.settings.priority,
         preempt=elector.settings.preempt,
         reason="" if status.leader else explain_not_leader(elector, status, now),
-        takeover_in_ms=None if opens is None or status.leader else max(0, opens - now) // NS_PER_MS,
+        takeover_in_ms=None if opens is None or status.leader else max(0, opens - now) // MILLISECOND_NS,
         votes=tuple(_vote(elector, tracker, now) for tracker in elector.election_state.trackers.values()),
         barred=describe_conflict(barred) if barred else "",
         unknown=status.unknown,
@@ -53,7 +54,7 @@ def _vote(elector: Elector, tracker: ServerLeaseTracker, now: Instant) -> Server
         state=str(record.state) if record else "unknown",
         term=record.term if record else 0,
         holder=record.holder.node if record and record.holder else "",
-        standing_ms=max(0, now - tracker.unchanged_since) // NS_PER_MS if record else 0,
+        standing_ms=max(0, now - tracker.unchanged_since) // MILLISECOND_NS if record else 0,
         granted=elector.tenure is not None and elector.tenure.relies_on(tracker.name, now),
     )
 
@@ -94,7 +95,7 @@ def instance_view(worker: RedisElectionWorker, now: Instant) -> RedisServerView:
         name=instance.name,
         url=instance.url,
         votes=worker.is_responding(now),
-        answered_ms_ago=None if worker.replied_at is None else (now - worker.replied_at) // NS_PER_MS,
+        answered_ms_ago=None if worker.replied_at is None else (now - worker.replied_at) // MILLISECOND_NS,
         round_trip_ms=_milliseconds(worker.round_trips.median_ns),
         round_trip_p99_ms=_milliseconds(worker.round_trips.p99_ns),
         process=worker.process,
@@ -102,7 +103,7 @@ def instance_view(worker: RedisElectionWorker, now: Instant) -> RedisServerView:
         problem=worker.problem.message if worker.problem else "",
         errors=dict(worker.errors),
         last_round_trips_ms=tuple(
-            round(ns / NS_PER_MS, 3) for ns in worker.round_trips.last_ns(MAX_ROUND_TRIPS)
+            round(ns / MILLISECOND_NS, 3) for ns in worker.round_trips.last_ns(MAX_ROUND_TRIPS)
         ),
     )
 
@@ -131,4 +132,4 @@ def with_current_roles(nodes: Iterable[NodeView], elections: Iterable[ElectionVi
 
 
 def _milliseconds(nanoseconds: int | None) -> float | None:
-    return None if nanoseconds is None else round(nanoseconds / NS_PER_MS, 3)
+    return None if nanoseconds is None else round(nanoseconds / MILLISECOND_NS, 3)

@@ -32,6 +32,7 @@ from leader.alerts.senders import (
     plan_outage_senders,
 )
 from leader.base.digests import blake2b_digest
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.base.steps import Steps
 from leader.cron.ownership import SYSTEM, crontab_owner
@@ -40,7 +41,6 @@ from leader.model.inventory import DRIFT_MINUTES
 from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.model.job_status import LateRunOutcome
 from leader.model.node_ranking import rank_nodes
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 from leader.problems.crontab_problems import urgent_delay_minutes
 from leader.problems.model import (
     EVENT_KINDS,

@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, replace
 from typing import NamedTuple
 
+from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
-from leader.model.schedule import MINUTE_MS
 from leader.problems.model import EVENT_KINDS, AlertResolution, Problem
 from leader.problems.outages import Outage
 

@@ -5,11 +5,12 @@ from collections.abc import Mapping
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import COMMAND_TIMEOUT_MS
-from leader.base import clock, subprocesses
+from leader.base import subprocesses
 from leader.base.digests import blake2b_digest
+from leader.base.durations import SECOND_MS
 from leader.base.logs import log
 
-NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // clock.SECOND_MS
+NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // SECOND_MS
 OUTPUT_SEPARATOR = ": "
 NOT_FOUND_ERROR = "exited with 127"
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.validators import require_name
 from leader.config.model import Config
@@ -22,7 +23,7 @@ from leader.records.model import ReplicatedTable, ReplicatedTableSchema
 from leader.server.http import json_response
 from leader.server.router import FeatureRoutes
 
-PUBLISH_INTERVAL_NS = 5 * clock.SECOND_NS
+PUBLISH_INTERVAL_NS = 5 * SECOND_NS
 
 
 class SafeguardService:

@@ -7,8 +7,8 @@ undelivered. It therefore also works if that sender hangs or runs an older relea
 from collections.abc import Collection, Iterable
 
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Alert, Notification
+from leader.base.durations import MINUTE_MS
 from leader.model.cluster_state import ClusterState
-from leader.model.schedule import MINUTE_MS
 from leader.problems.model import LOCAL_KINDS
 
 ATTEMPTS_BEFORE_TAKEOVER = 2

@@ -14,6 +14,7 @@ from leader.alerts.notifications import AlertCommandRunner, without_output
 from leader.alerts.records import MAX_FAILURES_PER_NODE
 from leader.alerts.summary import format_summary
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_MS, SECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices, run_in_thread
 from leader.base.steps import Steps
@@ -35,7 +36,7 @@ from leader.records.table import ReplicatedRecordTable
 
 def full_check_interval_s() -> float:
     """Return the time within which a new service has run all checks. The one for missed runs comes last."""
-    return (SETTLE_MINUTES + 1) * clock.MINUTE_NS / clock.SECOND_NS
+    return (SETTLE_MINUTES + 1) * MINUTE_NS / SECOND_NS
 
 
 class ScheduleCheck(Protocol):
@@ -71,7 +72,7 @@ class AlertService:
         self._failure_table = tables.delivery_failures
         self._due: dict[str, Sequence[Notification]] = {}
         """Each receiver's due notifications at the last check."""
-        timeout_ms = notifications.NOTIFICATION_TIMEOUT_S * clock.SECOND_MS
+        timeout_ms = notifications.NOTIFICATION_TIMEOUT_S * SECOND_MS
         self._engine = AlertEngine(tables, [receiver.name for receiver in self._receivers], timeout_ms)
         self._job_faults = FaultLog("the problems of job %s cannot be evaluated")
 
@@ -115,7 +116,7 @@ class AlertService:
 
         Alert commands run concurrently, so one that hangs delays nothing else.
         """
-        interval_ns = clock.MINUTE_NS // CHECKS_PER_MINUTE
+        interval_ns = MINUTE_NS // CHECKS_PER_MINUTE
         async with asyncio.TaskGroup() as group:
             if self._commands:
                 group.create_task(self._watch_programs(heartbeats), name="alert programs")
@@ -140,7 +141,7 @@ class AlertService:
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
         while True:
             await self._check_programs()
-            await heartbeats.sleep(clock.MINUTE_NS)
+            await heartbeats.sleep(MINUTE_NS)
 
     async def _check_programs(self) -> None:
         """Look for missing programs, so that they are noticed before an alert needs them."""
@@ -244,4 +245,4 @@ class AlertService:
 
 
 def _uptime_ms() -> int:
-    return clock.now_ns() // clock.MILLISECOND_NS
+    return clock.now_ns() // MILLISECOND_NS

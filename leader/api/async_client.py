@@ -23,7 +23,8 @@ from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitStat
 from leader.api.process_lock import LockPath, ProcessLock
 from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder, report_end_with_retries
 from leader.api.transport import open_socket
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.base.snapshot import LeadershipStatus
 from leader.fastpath import quote
 from leader.model.stop_causes import StopCause

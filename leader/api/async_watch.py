@@ -9,7 +9,8 @@ from leader.api.async_transport import AsyncHandoverGuard
 from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.api.transport import LeadershipResponse
 from leader.api.watch import FAILED, AgentLeadershipPoller, HeldLeadership, LeadershipQuery, lost_error
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.errors import AgentUnreachable
 
 

@@ -10,7 +10,8 @@ import os
 import time
 
 from leader.base import clock
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_NS
 from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.errors import (
     AgentResponseLostError,
@@ -56,7 +57,7 @@ OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
 DEFAULT_AGENT_WAIT_MS = 20_000
 """Default limit on waiting for an unreachable agent: two leases of the default duration."""
 
-MAX_LEASE_MS = 3_600_000
+MAX_LEASE_MS = HOUR_MS
 RETRY_DELAY_S = 0.1
 """Delay between retries."""
 RESPONSE_MARGIN_NS = MAX_LEASE_MS // 5 * MILLISECOND_NS

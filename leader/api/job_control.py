@@ -14,7 +14,8 @@ from leader.api.transport import (
     send_request,
     unreachable_error,
 )
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.base.immutable import immutable
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import quote

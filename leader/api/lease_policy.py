@@ -27,6 +27,8 @@ A stop without a time limit, as for a drain, is no event here. That work remains
 | KILL    | kill the work now                       |                                                  |
 """
 
+from leader.base.durations import MILLISECOND_NS
+
 
 class JobSupervisionAction:
     """The next action for a job's supervisor: wait, reconnect, query the agent, or stop or kill the job."""
@@ -48,8 +50,7 @@ REASON_UNCONFIRMED = "it is no longer certain that this node leads"
 REASON_TIME_LIMIT = "it ran for longer than it may"
 
 NEVER_NS = 2**63
-NS_PER_MS = 1_000_000
-MIN_QUERY_TIMEOUT_NS = 50 * NS_PER_MS
+MIN_QUERY_TIMEOUT_NS = 50 * MILLISECOND_NS
 """Minimum request timeout for work that cannot be killed, so that a program can continue after a stall."""
 
 
@@ -80,7 +81,7 @@ class JobStopPolicy:
         """The reason why the work must stop; empty if it finished by itself, None while it may continue."""
         self._grace_ns = lease_ns // 3 if grace_ns is None else grace_ns
         self._margin_ns = self._grace_ns if margin_ns is None else margin_ns
-        self._min_timeout_ns = MIN_QUERY_TIMEOUT_NS if margin_ns is None else NS_PER_MS
+        self._min_timeout_ns = MIN_QUERY_TIMEOUT_NS if margin_ns is None else MILLISECOND_NS
         self._poll_interval_ns = lease_ns // 10
         self._last_query_ns, self._next_query_ns = now, now + self._poll_interval_ns
         self._step = JobSupervisionAction.WAIT

@@ -24,7 +24,7 @@ from leader.api.claims import (
 )
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
 from leader.api.transport import open_socket
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.errors import LeadershipLost, Undecided, UsageError
 from leader.model.gap import DEFAULT_GAP_MS, max_wait_ms
 from leader.model.stop_causes import StopCause

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Any, Generic, Protocol, TypeVar
 
-from leader.api.lease_policy import NS_PER_MS, JobStopPolicy
+from leader.api.lease_policy import JobStopPolicy
 from leader.api.process_lock import ProcessLock
 from leader.api.queries import AgentClientBase
 from leader.api.token import drain_exemption, resolve_token
@@ -22,8 +22,8 @@ from leader.api.transport import (
     parse_json_object,
     unreachable_error,
 )
-from leader.base.clock import SECOND_NS, now_ns
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, SECOND_NS, format_duration
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UsageError
 
@@ -280,5 +280,5 @@ def create_lease_policy(response: LeadershipResponse, lease_ms: int, grace_s: fl
         )
     grace_ns = None if grace_s is None else int(grace_s * SECOND_NS)
     return JobStopPolicy(
-        now_ns(), lease_ms * NS_PER_MS, response.leadership.term, response.until_ns, grace_ns
+        now_ns(), lease_ms * MILLISECOND_NS, response.leadership.term, response.until_ns, grace_ns
     )

@@ -13,7 +13,8 @@ from leader.api.transport import (
     send_request,
     unreachable_error,
 )
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.base.paths import client_socket
 
 DEFAULT_TIMEOUT_S = 1.0

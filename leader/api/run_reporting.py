@@ -21,7 +21,8 @@ from leader.api.claims import (
     send_blocking,
     sleep_blocking,
 )
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import DAY_S, HOUR_MS, MILLISECOND_NS, SECOND_NS
 from leader.errors import (
     AgentUnreachable,
     suppress,
@@ -41,7 +42,7 @@ FINAL_STATUSES = (OK, ACCEPTED, BAD_REQUEST, FORBIDDEN)
 """Statuses that end the retries: the agent has accepted the result, or never will."""
 END_REPORT_TIMEOUT_NS = 10_000 * MILLISECOND_NS
 """How long a result report is retried: longer than a service manager needs to restart the agent."""
-LATE_REPORT_TIMEOUT_NS = 24 * 3600 * SECOND_NS
+LATE_REPORT_TIMEOUT_NS = DAY_S * SECOND_NS
 """How long the report is then retried in the background."""
 RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 """Interval between attempts to reconnect to the agent."""
@@ -171,7 +172,7 @@ class JobRunLivenessConnection:
     @property
     def poll_timeout_ms(self) -> int:
         """The maximum time to wait between calls to `maintain`: 1 hour if connected, else 1 second."""
-        return 3_600_000 if self._socket is not None else RECONNECT_INTERVAL_NS // MILLISECOND_NS
+        return HOUR_MS if self._socket is not None else RECONNECT_INTERVAL_NS // MILLISECOND_NS
 
     def maintain(self) -> int:
         """Detect a disconnect and reconnect; return the descriptor, or -1 while disconnected.

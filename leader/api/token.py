@@ -3,7 +3,7 @@
 import os
 from collections.abc import Mapping
 
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import UsageError

@@ -16,7 +16,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, fields, replace
 from typing import Any
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.base.sanitize import escape_control_characters
 from leader.base.snapshot import LeadershipStatus

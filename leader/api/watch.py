@@ -14,7 +14,8 @@ from leader.api.claims import run_blocking
 from leader.api.guard import HandoverGuardConnection
 from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.api.transport import LeadershipResponse, open_socket
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 
 FAILED = "monitoring the lease failed"

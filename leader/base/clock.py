@@ -1,4 +1,4 @@
-"""Time units and clocks. Apart from the `is-leader` fast path, no other code reads a clock.
+"""The clocks. Apart from the `is-leader` fast path, no other code reads a clock.
 
 Leases use a clock that cannot be set and that counts suspend. Wall clocks serve display and the choice of
 terms, never a safety decision.
@@ -6,10 +6,6 @@ terms, never a safety decision.
 
 import os
 import time
-
-SECOND_NS, MILLISECOND_NS = 1_000_000_000, 1_000_000
-MINUTE_NS = 60 * SECOND_NS
-SECOND_MS = 1000
 
 _SUSPEND_PROOF: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Linux's boot clock; elsewhere the monotonic one, which on macOS keeps running during sleep."""
@@ -84,7 +80,7 @@ def wall_ms() -> int:
 
 def wall_offset_ms() -> int:
     """Return the wall clock minus the boot clock. It changes when the wall clock is stepped."""
-    return wall_ms() - now_ns() // MILLISECOND_NS
+    return wall_ms() - now_ns() // 1_000_000
 
 
 def utc_iso(wall_ms: int) -> str:

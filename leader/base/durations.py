@@ -1,12 +1,24 @@
-"""Parsing and formatting of durations such as `500ms`, `10s` and `1h30m`.
+"""The units of time, and the parsing and formatting of durations such as `1m30s`.
 
 This module is on the fast path, so it imports nothing.
 """
 
-MAX_PAUSE_MS = 10 * 366 * 86_400_000
+MINUTE_S = 60
+DAY_S = 24 * 60 * MINUTE_S
+
+SECOND_MS = 1000
+MINUTE_MS = 60 * SECOND_MS
+HOUR_MS = 60 * MINUTE_MS
+DAY_MS = 24 * HOUR_MS
+
+MILLISECOND_NS = 1_000_000
+SECOND_NS = SECOND_MS * MILLISECOND_NS
+MINUTE_NS = MINUTE_MS * MILLISECOND_NS
+
+MAX_PAUSE_MS = 10 * 366 * DAY_MS
 """The longest time for which a node can be paused or a job disabled, other than indefinitely."""
 
-_UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1}
+_UNITS_MS = {"d": DAY_MS, "h": HOUR_MS, "m": MINUTE_MS, "s": SECOND_MS, "ms": 1}
 """The units that `format_duration` writes."""
 _SPELLINGS = (
     (7 * _UNITS_MS["d"], ("w", "wk", "wks", "week", "weeks")),

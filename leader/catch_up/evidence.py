@@ -9,11 +9,11 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, replace
 from typing import NamedTuple
 
+from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.election.rules.quorum import JointQuorum
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import JobKey
-from leader.model.schedule import DAY_MS
 
 MAX_ABSENCE_MS = 32 * DAY_MS
 """How long a candidate that has left is remembered: longer than any run may be late."""

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.catch_up.selection import line_to_start
 from leader.catch_up.stamps import is_stamped, launcher_lock, take_stamp
 from leader.cron.daemon import cron_time_zone
@@ -29,11 +30,11 @@ from leader.model.job_status import MissedRunStatus
 
 START_INTERVAL_S = 1.0
 """A burst of starting jobs could starve the agent, which would lose its lease."""
-CLAIM_TIMEOUT_NS = 5 * clock.SECOND_NS
+CLAIM_TIMEOUT_NS = 5 * SECOND_NS
 """How long the next run waits for the previous one to be claimed. This slows the pace on a busy machine."""
-OBSTACLE_TIMEOUT_NS = 30 * clock.SECOND_NS
+OBSTACLE_TIMEOUT_NS = 30 * SECOND_NS
 """How long after a start the launcher waits for further runs, which the started one may be holding back."""
-SCAN_TIMEOUT_NS = 10 * clock.SECOND_NS
+SCAN_TIMEOUT_NS = 10 * SECOND_NS
 """How long cron's launcher distrusts an empty list. The agent lists nothing while it scans the crontabs."""
 NotePrinter = Callable[[str], None]
 LineReader = Callable[[str], list[LocalJobCrontabLine]]

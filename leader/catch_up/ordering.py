@@ -7,7 +7,7 @@ earlier ones, and gives each the head start that cron would have given it. No qu
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from leader.model.schedule import MINUTE_MS
+from leader.base.durations import MINUTE_MS
 
 FINAL_PERIOD_MS = 5 * MINUTE_MS
 """The time before its deadline in which a run waits for no other, so that the order never costs a run."""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
@@ -20,7 +21,7 @@ from leader.model.inventory import CRONTAB_POLL_MS, CrontabInventory, GuardedCro
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 
-EDIT_DETECTION_NS = 2 * CRONTAB_POLL_MS * clock.MILLISECOND_NS
+EDIT_DETECTION_NS = 2 * CRONTAB_POLL_MS * MILLISECOND_NS
 """The time within which an edit of a crontab causes a scan."""
 
 
@@ -117,7 +118,7 @@ class OwedLineRecorder:
             record, scanned = record.keep_only(lambda *_: False), set()
         elif older and self._cluster.leading_term(election):
             # It may have led while all upgraded nodes were off.
-            seen_ms = clock.wall_ms() - (clock.now_ns() - max(older.values())) // clock.MILLISECOND_NS
+            seen_ms = clock.wall_ms() - (clock.now_ns() - max(older.values())) // MILLISECOND_NS
             record = record.keep_only(lambda _key, entry: entry.since_ms > seen_ms)
         if scanned is not None and election in self._leaderships:
             record = self._with_own_scan(election, record, scanned)

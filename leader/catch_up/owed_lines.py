@@ -12,9 +12,9 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from leader.base.capacity import MAX_LINES
+from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
-from leader.model.schedule import MINUTE_MS
 
 MIN_LINE_AGE_MS = MINUTE_MS
 """Cron reads a changed crontab within a minute. This also covers the difference between two nodes' clocks."""

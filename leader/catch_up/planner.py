@@ -9,6 +9,7 @@ from dataclasses import field
 from typing import NamedTuple, Protocol
 
 from leader.base import clock
+from leader.base.durations import MINUTE_NS
 from leader.base.fault_log import FaultLog
 from leader.base.immutable import immutable
 from leader.base.snapshot import ElectionRole
@@ -34,7 +35,7 @@ from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 
-STAGE_TIMEOUT_NS = 3 * clock.MINUTE_NS
+STAGE_TIMEOUT_NS = 3 * MINUTE_NS
 """How long a run that makes no progress holds up later ones. The launcher may have refused it."""
 NOT_LEADING = "this node does not lead"
 NO_MAJORITY = "no majority of the Redis servers responds"

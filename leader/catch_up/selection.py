@@ -2,12 +2,11 @@
 
 from collections.abc import Iterable, Sequence
 
-from leader.base.durations import format_duration
+from leader.base.durations import MINUTE_MS, format_duration
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import RunState
-from leader.model.schedule import MINUTE_MS
 
 MIN_DELAY_MS = MINUTE_MS
 """Until then, the scheduled call may still arrive."""

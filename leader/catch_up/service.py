@@ -8,6 +8,7 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.base.capacity import MAX_LINES
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.logs import log
 from leader.base.paths import CATCH_UP_SUFFIX
@@ -32,10 +33,10 @@ from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.client import RedisServerClient
 
-UPDATE_INTERVAL_NS = 10 * clock.SECOND_NS
-LEAVE_TIMEOUT_NS = 10 * clock.MINUTE_NS
+UPDATE_INTERVAL_NS = 10 * SECOND_NS
+LEAVE_TIMEOUT_NS = 10 * MINUTE_NS
 """How long a candidate must be absent, while this node has a majority, before it counts as having left."""
-CHECK_TIMEOUT_NS = 30 * clock.SECOND_NS
+CHECK_TIMEOUT_NS = 30 * SECOND_NS
 """How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
 SYNC_TIMEOUT_S, RETRY_DELAY_S = 2.0, 1.0
 TOO_EARLY = "its scheduled call may still arrive"
@@ -153,7 +154,7 @@ class CatchUpService:
     async def _read_epochs(self) -> dict[str, DataEpoch]:
         responding = self._cluster.responding()
         instances = [instance for instance in self._instances if instance.name in responding]
-        timeout_ns = self._quorum.held_lease_ms * clock.MILLISECOND_NS // 10
+        timeout_ns = self._quorum.held_lease_ms * MILLISECOND_NS // 10
         arguments = self._quorum.generation, self._starts.record.clock_stepped_ms, timeout_ns
         epochs = await asyncio.gather(*(read_data_epoch(instance, *arguments) for instance in instances))
         return {instance.name: epoch for instance, epoch in zip(instances, epochs, strict=True) if epoch}

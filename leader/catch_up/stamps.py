@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.files import sync_directory
 from leader.cron.job_lines import cron_root
 
@@ -21,7 +22,7 @@ ROOT_DIRECTORY = "var/lib/leader-catch-up"
 USER_DIRECTORY = ".local/state/leader-catch-up"
 STAMP_LOCK, LAUNCHER_LOCK = ".lock", ".launcher"
 DIRECTORY_MODE, FILE_MODE = 0o755, 0o600
-WITHDRAWAL_TIMEOUT_NS, POLL_INTERVAL_S = 2 * clock.SECOND_NS, 0.05
+WITHDRAWAL_TIMEOUT_NS, POLL_INTERVAL_S = 2 * SECOND_NS, 0.05
 
 
 @contextmanager
@@ -105,7 +106,7 @@ def _write_stamp(path: Path, at_ms: int) -> None:
     # A file system may round the time down to a second or two. Ticks are whole minutes, so none is lost.
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, FILE_MODE)
     try:
-        os.utime(descriptor, ns=(at_ms * clock.MILLISECOND_NS,) * 2)
+        os.utime(descriptor, ns=(at_ms * MILLISECOND_NS,) * 2)
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
@@ -114,7 +115,7 @@ def _write_stamp(path: Path, at_ms: int) -> None:
 
 def _stamp_ms(path: Path) -> int:
     try:
-        return path.lstat().st_mtime_ns // clock.MILLISECOND_NS
+        return path.lstat().st_mtime_ns // MILLISECOND_NS
     except (FileNotFoundError, NotADirectoryError, PermissionError):  # root may be denied a home on NFS
         return -1
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
@@ -25,7 +26,7 @@ from leader.claims.tick_claim import (
     PerServerRunOperation,
     ScheduledRunClaimer,
 )
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
@@ -310,7 +311,7 @@ class JobCoordinator:
 
     def _start_run(self, tick: ScheduledRunClaimer) -> None:
         now, term = clock.now_ns(), tick.term
-        run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
+        run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // MILLISECOND_NS)
         self.runs.add_local(run, tick.called_at)
         self.runs.cache.add_own(run, tick.called_at)
         self._history.record(run, tick.request.gap_ms)

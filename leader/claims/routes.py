@@ -12,7 +12,7 @@ from secrets import token_hex
 from typing import Protocol
 
 from leader.base import clock
-from leader.base.durations import format_duration
+from leader.base.durations import MILLISECOND_NS, SECOND_MS, format_duration
 from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
@@ -294,7 +294,7 @@ class ClaimRoutes:
             election=body.name("election", "default"),
             term=body.number("term", 0),
             tick_ms=body.number("tick_ms", clock.wall_ms(), clock.MAX_WALL_MS),
-            age_ms=(clock.now_ns() - _called_at(body)) // clock.MILLISECOND_NS,
+            age_ms=(clock.now_ns() - _called_at(body)) // MILLISECOND_NS,
             duration_ms=body.number("duration_ms", 0),
             code=body.number("code", 0, 255),
         )
@@ -389,12 +389,12 @@ def _called_at(body: JsonRequestBody) -> int:
     """
     now = clock.now_ns()
     reported = body.number("called_at_ns", now, MAX_TIMESTAMP_NS)
-    return reported if now - MAX_GAP_MS * clock.MILLISECOND_NS < reported <= now else now
+    return reported if now - MAX_GAP_MS * MILLISECOND_NS < reported <= now else now
 
 
 def _rounded(wait_ms: int) -> int:
     """Round a timeout of 1 s or more to the nearest 100 ms, so that a message shows 4,987 ms as 5 s."""
-    return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
+    return round(wait_ms, -2) if wait_ms >= SECOND_MS else wait_ms
 
 
 def _parse_stop_cause(body: JsonRequestBody) -> str:

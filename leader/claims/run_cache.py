@@ -9,8 +9,9 @@ from dataclasses import dataclass, field
 from heapq import nsmallest
 from operator import attrgetter
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.runs import CLAIM_TABLE_LIMIT, OLD_CLAIM_TABLE_LIMIT, ClaimTableLimit
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.quorum import lower_median
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
@@ -72,7 +73,7 @@ class RunCache:
     def on_reply(self, instance: str, runs: Iterable[RunRecord], now: Instant) -> None:
         """Update the cache with the job runs that the Redis server `instance` returned."""
         for run in runs:
-            self._merge(run, now).record_call_time(instance, now - run.age_ms * NS_PER_MS)
+            self._merge(run, now).record_call_time(instance, now - run.age_ms * MILLISECOND_NS)
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
         """Update the cache with a job run received over Redis Pub/Sub."""
@@ -98,7 +99,7 @@ class RunCache:
         known = runs.get(run.nonce)
         if known is None:
             # A server whose clock was set back reports a negative age, which would date the run ahead.
-            age_ns = max(0, run.age_ms) * NS_PER_MS
+            age_ns = max(0, run.age_ms) * MILLISECOND_NS
             known = runs[run.nonce] = CachedRun(run, since=now - age_ns, first_seen_at=now)
             self._evict_run(runs, is_start=run.state.is_start)
             # An old run from a lagging server is evicted at once. Counting that as a change would make

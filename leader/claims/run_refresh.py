@@ -16,6 +16,7 @@ from operator import methodcaller
 from typing import TypeVar
 
 from leader.base import clock
+from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.claims.run_cache import CachedRun, RunCache
 from leader.claims.run_reports import RedisJobRequestWorker, RunsByJob
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns
@@ -25,7 +26,7 @@ from leader.model.runs import RunRecord
 from leader.redis_client.backoff import Backoff
 from leader.redis_client.paging import AdaptivePageSize
 
-INTERVAL_NS = clock.MINUTE_NS
+INTERVAL_NS = MINUTE_NS
 FETCH_TIMEOUT_S = 3.0
 """How long one server may delay a refresh. It is independent of the lease because users wait for it."""
 JOBS_PER_REQUEST = 10
@@ -50,7 +51,7 @@ class RunCacheRefreshSchedule:
 
     def __init__(self, servers: Collection[str], heartbeat_ns: int) -> None:
         self._servers = frozenset(servers)
-        heartbeat_s = heartbeat_ns / clock.SECOND_NS
+        heartbeat_s = heartbeat_ns / SECOND_NS
         # The caller polls once per heartbeat, so a retry comes within three of them: one lease.
         self._backoff = Backoff(heartbeat_s / 2, 2 * heartbeat_s)
         self._handled: RecreatedRecords = frozenset()
@@ -71,7 +72,7 @@ class RunCacheRefreshSchedule:
         self._unread = self._servers.difference(replied)
         if self._unread:
             # The link may be congested, and an immediate retry would keep it so.
-            self._retry_at = now + int(self._backoff.next_delay_s() * clock.SECOND_NS)
+            self._retry_at = now + int(self._backoff.next_delay_s() * SECOND_NS)
         else:
             self._backoff.reset()
 
@@ -106,7 +107,7 @@ class _RefreshRequests:
         if reply is None:
             del self._timeouts[server]
         elif self._is_time_limited:
-            self._timeouts[server] -= (clock.now_ns() - started_at) / clock.SECOND_NS
+            self._timeouts[server] -= (clock.now_ns() - started_at) / SECOND_NS
         return reply
 
 

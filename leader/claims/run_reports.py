@@ -11,6 +11,7 @@ from itertools import zip_longest
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
 from leader.claims.redis_calls import call_jobs, call_jobs_in_bulk, read_run_digests
@@ -24,7 +25,7 @@ from leader.claims.runs import (
     ReportRunOutcome,
     RunOperationResult,
 )
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
@@ -149,11 +150,11 @@ class RedisJobRequestWorker:
 
 def _report_request(report: ReportRunOutcome, since: Instant) -> JobRunsRedisRequest:
     """Build the request for a report, with the current age of its run, which began at `since`."""
-    age_ms = (clock.now_ns() - since) // NS_PER_MS
+    age_ms = (clock.now_ns() - since) // MILLISECOND_NS
     return JobRunsRedisRequest(report.run.job, replace(report, run=replace(report.run, age_ms=age_ms)))
 
 
-RETRY_PERIOD_NS = 60_000_000_000
+RETRY_PERIOD_NS = MINUTE_NS
 """How long to retry an unresponsive server with a report that a majority has stored."""
 
 MAX_PENDING_REPORTS = MAX_JOBS

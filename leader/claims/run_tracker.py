@@ -7,6 +7,7 @@ from typing import Protocol
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
@@ -17,7 +18,7 @@ from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import ChangedRunFetcher, RunCacheRefreshSchedule, RunsByServer
 from leader.claims.run_reports import RedisJobRequestWorker, RedisRunReportWriter
 from leader.claims.runs import ClaimTableLimit, ReportRunOutcome
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.runs import FINISHED_STATES, RunRecord, RunState
@@ -181,7 +182,7 @@ class JobRunTracker:
             if known is not None and known.state in FINISHED_STATES:
                 return None
             # The run was granted before this agent started, or its process reconnects late.
-            self.add_local(run, clock.now_ns() - run.age_ms * NS_PER_MS)
+            self.add_local(run, clock.now_ns() - run.age_ms * MILLISECOND_NS)
         return self._local_runs[run.nonce]
 
     def _report_running(self, local: LocalJobRun) -> None:
@@ -194,7 +195,7 @@ class JobRunTracker:
             "job-ended", "a job has ended", job=run.job, state=str(run.state), code=run.code, nonce=run.nonce
         )
         return self.report(
-            ReportRunOutcome(run), local.since if local else clock.now_ns() - run.age_ms * NS_PER_MS
+            ReportRunOutcome(run), local.since if local else clock.now_ns() - run.age_ms * MILLISECOND_NS
         )
 
     async def _refresh_periodically(self) -> None:
@@ -243,7 +244,7 @@ class JobRunTracker:
             self._interrupt(orphan.run, orphan.since, self._started_at)
 
     def _interrupt(self, run: RunRecord, since: Instant, until: Instant) -> None:
-        self._history.interrupt((run.job, run.election), run.nonce, (until - since) // NS_PER_MS)
+        self._history.interrupt((run.job, run.election), run.nonce, (until - since) // MILLISECOND_NS)
         self.report(ReportRunOutcome(replace(run, state=RunState.INTERRUPTED)), since)
 
     # Queries.

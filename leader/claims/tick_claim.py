@@ -23,6 +23,7 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from enum import StrEnum
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.claims.run_cache import CachedRun, RunCache
 from leader.claims.runs import (
@@ -37,7 +38,7 @@ from leader.claims.runs import (
 )
 from leader.claims.vote_tally import JobClaimVoteTally
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.model.gap import late_delay_ms
 from leader.model.runs import JobKey, RunRecord, RunState
@@ -147,12 +148,12 @@ class ScheduledRunClaimer:
         """The term of the latest claim, possibly by an earlier process, or 0."""
         self.conflicting_run: RunRecord | None = None
         """The other call's run that determined the decision."""
-        self.deadline = now + request.wait_ms * NS_PER_MS
+        self.deadline = now + request.wait_ms * MILLISECOND_NS
         # A client's call time in the future would make every stored start look older than it is.
         self.called_at = min(request.called_at or now, now)
         self._quorum = quorum
         self._instances = quorum.instances
-        self._heartbeat_ns = lease_ms * NS_PER_MS // 3
+        self._heartbeat_ns = lease_ms * MILLISECOND_NS // 3
         self._retry_delay_ns = self._heartbeat_ns // 10
         self._cache = cache
         self._tally = JobClaimVoteTally(request.nonce, quorum)
@@ -252,7 +253,7 @@ class ScheduledRunClaimer:
 
     def _age_ms(self, now: Instant) -> int:
         """Return the time since `leader once` was called."""
-        return (now - self.called_at) // NS_PER_MS
+        return (now - self.called_at) // MILLISECOND_NS
 
     # Other starts.
 
@@ -272,10 +273,10 @@ class ScheduledRunClaimer:
             return self._forbids_late_call(known.run)
         # Use the callers' clocks. A server's clock may have been set, and would make this tick's start look
         # old enough to repeat.
-        by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
+        by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * MILLISECOND_NS
         # A caller's clock that is ahead would date the run in the future and block a later tick.
         since = min(by_callers, known.first_seen_at)
-        is_near = abs(since - self.called_at) < self.request.gap_ms * NS_PER_MS
+        is_near = abs(since - self.called_at) < self.request.gap_ms * MILLISECOND_NS
         return is_near and known.run.nonce not in self._rerunnable
 
     def _forbids_late_call(self, start: RunRecord) -> bool:
@@ -333,7 +334,7 @@ class ScheduledRunClaimer:
     def awaits_returned_node(self, run: RunRecord, context: JobClaimClusterState, now: Instant) -> bool:
         """Return whether the node of `run` has just returned, and may yet report it as interrupted."""
         absent_at = context.returned.get(run.node)
-        run_age_ns = (_called_ms(self.request) - _called_ms(run)) * NS_PER_MS
+        run_age_ns = (_called_ms(self.request) - _called_ms(run)) * MILLISECOND_NS
         if absent_at is None or absent_at < self.called_at - run_age_ns:
             return False
         # At the deadline a leader skips. A follower that has waited for the node ends as missed instead,

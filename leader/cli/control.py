@@ -14,14 +14,13 @@ from leader.api.operations import MARGIN_S, LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
-from leader.base.durations import MAX_PAUSE_MS, format_duration
+from leader.base.durations import MAX_PAUSE_MS, SECOND_MS, format_duration
 from leader.base.sanitize import printable
 from leader.errors import AgentUnreachable, Refused, UsageError
 from leader.jobs.options import parse_duration_option
 from leader.model.inventory import CronGuardCommand
 from leader.model.mutes import MAX_MUTE_MS, describe_mutes
 
-MS_PER_SECOND = 1000
 CONTROL_TIMEOUT = "10s"
 """The timeout for control requests, which write to disk or contact every Redis server."""
 QUERY_TIMEOUT = "1s"
@@ -39,7 +38,7 @@ def make_client(socket: str, timeout: str) -> Client:
     Raises:
         UsageError: the timeout is not a duration.
     """
-    return Client(socket or None, timeout=(parse_duration_option("--timeout", timeout) or 0) / MS_PER_SECOND)
+    return Client(socket or None, timeout=(parse_duration_option("--timeout", timeout) or 0) / SECOND_MS)
 
 
 def parse_for_option(text: str | None) -> int | None:
@@ -67,7 +66,7 @@ def wait(
 ) -> None:
     """Wait until this node leads, then exit 0; exit 1 on timeout, 3 if the agent never responded."""
     timeout_ms = parse_duration_option("--timeout", timeout)
-    seconds = None if timeout_ms is None else timeout_ms / MS_PER_SECOND
+    seconds = None if timeout_ms is None else timeout_ms / SECOND_MS
     reached = Client(socket or None).wait(election, any_node=some_node, timeout=seconds)
     raise typer.Exit(0 if reached else 1)
 
@@ -93,7 +92,7 @@ def step_down(
     successor = None if to is None else validate_name(to, "--to")
     agent = make_client(socket, QUERY_TIMEOUT)
     agent.leadership(election)
-    timeout_s = (parse_duration_option("--timeout", timeout) or 0) / MS_PER_SECOND
+    timeout_s = (parse_duration_option("--timeout", timeout) or 0) / SECOND_MS
     if drain:
         print_running_jobs(agent, election)
     if not force:
@@ -183,7 +182,7 @@ def _drain_and_pause(agent: Client, reason: str, for_ms: int | None, *, restarts
         print_running_jobs(quick, entry["election"])
         print_due_line(quick, entry["election"])
     waiting = Client(agent.socket_path, agent.timeout * (2 if restarts_timeout else 1) + MARGIN_S)
-    timeout_ms = round(agent.timeout * MS_PER_SECOND)
+    timeout_ms = round(agent.timeout * SECOND_MS)
     return drain_and_pause(waiting, reason, for_ms, timeout_ms, restarts_timeout=restarts_timeout).warning
 
 

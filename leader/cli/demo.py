@@ -15,7 +15,7 @@ from rich.console import Console
 from rich.live import Live
 
 from leader.base import clock
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.cli.output import show
 from leader.demo.chapters import STORY, DemoChapter
 from leader.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter

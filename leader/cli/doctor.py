@@ -18,7 +18,8 @@ from leader import __version__
 from leader.api.job_control import fetch_annotations
 from leader.api.queries import ReadOnlyAgentClient
 from leader.api.transport import parse_json_object, send_request
-from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
+from leader.base.clock import now_ns, wall_ms
+from leader.base.durations import MILLISECOND_NS
 from leader.base.paths import choose_client_socket, may_exist
 from leader.base.plurals import format_count
 from leader.cli.config import as_service_user

@@ -8,7 +8,8 @@ import socket
 from pathlib import Path
 
 from leader.api.client import Client
-from leader.base.clock import MILLISECOND_NS, monotonic_ns, now_ns
+from leader.base.clock import monotonic_ns, now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.base.files import read_stripped
 from leader.base.paths import may_exist
 from leader.cli.status import decode_response, wait_for_verdict

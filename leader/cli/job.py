@@ -10,7 +10,8 @@ import typer
 
 from leader.api.client import Client
 from leader.api.job_control import JobChangeResult, change_job, fetch_job_output, fetch_job_status
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.cli.catch_up import catch_up_missed_runs
 from leader.cli.control import CONTROL_TIMEOUT, SocketOption, TimeoutOption, make_client, parse_for_option
 from leader.cli.job_run import describe_run, print_note, run_job

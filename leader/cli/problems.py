@@ -6,6 +6,7 @@ from dataclasses import replace
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
@@ -14,7 +15,7 @@ from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job
 from leader.tui.verdict import Verdict
 
-TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
+TEST_TIMEOUT_NS = 40 * SECOND_NS
 """Longer than the agent's timeout for a notification command."""
 NOT_FOUND = 404
 

@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from leader.base.clock import SECOND_NS, now_ns
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS, format_duration
 from leader.base.plurals import format_count
 from leader.config.load import configuration_path, load
 from leader.config.model import Config

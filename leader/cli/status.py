@@ -7,7 +7,8 @@ from time import sleep
 from typing import Any, TypeVar
 
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
-from leader.base.clock import SECOND_MS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_MS, SECOND_NS
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_safeguards, fetch_verdict

@@ -23,7 +23,8 @@ from leader.api.transport import (
     parse_json_object,
     unreachable_error,
 )
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.cli.control import SocketOption, TimeoutOption, make_client
 from leader.cron.job_lines import read_commands
 from leader.errors import AgentUnreachable, LeaderError, UsageError

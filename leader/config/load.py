@@ -13,8 +13,7 @@ import unicodedata
 from collections.abc import Mapping
 from dataclasses import replace
 
-from leader.base.clock import SECOND_MS
-from leader.base.durations import format_duration
+from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS, format_duration
 from leader.base.files import read_limited
 from leader.base.paths import may_exist
 from leader.config import rules
@@ -95,8 +94,8 @@ MAX_FILE_BYTES = 1_000_000
 MAX_PRIORITY = 10_000
 PREEMPT_DELAY_LEASES = 3
 """The default `preempt_delay`, in leases: longer than a restart or a brief network outage."""
-_DURATION_RULE = rules.duration(100, 3_600_000)
-_PREEMPT_DELAY_RULE = rules.duration(1_000, 86_400_000)
+_DURATION_RULE = rules.duration(100, HOUR_MS)
+_PREEMPT_DELAY_RULE = rules.duration(1_000, DAY_MS)
 _COUNT_RULE = rules.integer(1, 1_000)
 
 

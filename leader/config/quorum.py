@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from leader.base.durations import HOUR_MS
 from leader.config import rules
 from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.certificates import TlsFileError, client_context
@@ -17,7 +18,7 @@ from leader.config.table import ConfigDiagnostics, TomlTableReader, redact
 
 DEFAULT_LEASE_MS = 10_000
 MIN_LEASE_MS = 1_000
-MAX_LEASE_MS = 3_600_000
+MAX_LEASE_MS = HOUR_MS
 MAX_INSTANCES = 15
 LEASE = rules.duration(MIN_LEASE_MS, MAX_LEASE_MS)
 

@@ -2,10 +2,8 @@
 
 import time
 
-from leader.cron.dialects import DAY
+from leader.base.durations import DAY_S, MINUTE_S
 
-MINUTE_S = 60
-DAY_S = DAY * MINUTE_S
 SEARCH_S = 380 * DAY_S
 """More than a year, because the date of the change varies."""
 

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator
 import psutil
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.cron.ownership import CRON_SPOOLS
 from leader.model.node_cron import CronDaemonObservation
 
@@ -20,7 +21,7 @@ OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcr
 SPOOL_OPTION = re.compile(r"\0-[bfS]*c\0?([^\0-][^\0]*)")
 """BusyBox's -c in a command line, also after its flags. cronie's -c has no value."""
 MAX_PROC_BYTES = 65_536
-TICK_NS = clock.SECOND_NS // os.sysconf("SC_CLK_TCK")
+TICK_NS = SECOND_NS // os.sysconf("SC_CLK_TCK")
 """The unit of process start times, which count from the boot. Source: proc(5)."""
 
 
@@ -41,7 +42,7 @@ class CronDaemonMonitor:
         if not self._start_time:
             self.daemon = None
             return False if _read_proc(1, "comm") else None
-        age_ms = max(0, clock.now_ns() - int(self._start_time) * TICK_NS) // clock.MILLISECOND_NS
+        age_ms = max(0, clock.now_ns() - int(self._start_time) * TICK_NS) // MILLISECOND_NS
         now_ms = clock.wall_ms()
         self.daemon = CronDaemonObservation(pid, now_ms - age_ms, now_ms, int(self._start_time))
         return True

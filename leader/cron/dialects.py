@@ -10,10 +10,10 @@ from functools import lru_cache
 from itertools import pairwise, repeat
 from pathlib import Path
 
+from leader.base.durations import MINUTE_MS
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
 from leader.cron.ownership import CRON_SPOOLS
-from leader.model.schedule import MINUTE_MS
 
 ANY_NAME, NO_NAME = re.compile(r".+", re.DOTALL), re.compile(r"(?!)")
 QUOTED_PRINTABLE = "quoted-printable"

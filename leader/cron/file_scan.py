@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.cron.acceptance import (
     has_valid_name,

@@ -17,6 +17,7 @@ from typing import IO, TypeVar
 import psutil
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 
 MAX_EXTRA_MEMORY_BYTES = 512 * 2**20
 TIMEOUT_SHARE = 2 / 3
@@ -43,7 +44,7 @@ def map_isolated(
     Raises:
         OSError: no process can be started.
     """
-    deadline_ns, done = clock.now_ns() + int(timeout_s * clock.SECOND_NS), 0
+    deadline_ns, done = clock.now_ns() + int(timeout_s * SECOND_NS), 0
     while done < len(items):
         if clock.now_ns() < deadline_ns:
             with _start_worker(function, items[done:], max_cpu_s, deadline_ns) as results:
@@ -90,7 +91,7 @@ def _work(
     for number in (signal.SIGPROF, signal.SIGALRM):
         signal.signal(number, signal.SIG_DFL)
     for item in items:
-        remaining_s = (deadline_ns - clock.now_ns()) / clock.SECOND_NS
+        remaining_s = (deadline_ns - clock.now_ns()) / SECOND_NS
         if remaining_s <= 0:
             return
         signal.setitimer(signal.ITIMER_REAL, remaining_s * TIMEOUT_SHARE)

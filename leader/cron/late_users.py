@@ -7,8 +7,7 @@ users of that change are detected.
 import os
 from pathlib import Path
 
-from leader.base.clock import MILLISECOND_NS
-from leader.model.schedule import MINUTE_MS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 
 RELOAD_MARGIN_MS = 5_000
 """The time that cron may take, after the start of a minute, to read the changed crontabs."""

@@ -14,10 +14,10 @@ from functools import cache
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.durations import DAY_S
 from leader.cron.service import read_cron_service
 from leader.model.schedule import TimeZone
 
-DAY_S = 24 * 3600
 ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
 """A zone name or POSIX rule, but no path outside the time zone database."""
 

@@ -5,10 +5,11 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.logs import log
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.election.driver import ElectionDriver
-from leader.election.rules.events import NS_PER_MS, PreemptionDeferred
+from leader.election.rules.events import PreemptionDeferred
 from leader.model.handover import (
     AFTER_DUE_MS,
     BEFORE_DUE_MS,
@@ -20,7 +21,7 @@ from leader.model.handover import (
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import LocalCron
 
-UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
+UPDATE_INTERVAL_NS = 5 * SECOND_NS
 MAX_STOP_MS = 20_000
 """The longest stop of a service that a window allows for. A line for every minute must leave a gap."""
 
@@ -52,11 +53,13 @@ class HandoverBlackoutMonitor:
     def update_electors(self) -> None:
         """Postpone handovers to a higher-priority node around the start of the next cron job."""
         now_ms = clock.wall_ms()
-        offset_ns = clock.now_ns() - now_ms * NS_PER_MS
+        offset_ns = clock.now_ns() - now_ms * MILLISECOND_NS
         for election in self._preempting:
             window = self._window_at(election, now_ms)
             bounds_ms = (window.start_ms, window.end_ms) if window else (now_ms, now_ms)
-            self._driver.feed(election, PreemptionDeferred(*(ms * NS_PER_MS + offset_ns for ms in bounds_ms)))
+            self._driver.feed(
+                election, PreemptionDeferred(*(ms * MILLISECOND_NS + offset_ns for ms in bounds_ms))
+            )
 
     def release_electors(self) -> None:
         """Withdraw the last postponement, because nothing will update it."""
@@ -96,7 +99,7 @@ class HandoverBlackoutMonitor:
         if window is None or not any(guard.stops_on_drain for guard in self._driver.guards.of(election)):
             return window
         # Nobody leads until the service has stopped, and its grace is up to half of the lease.
-        stop_ms = min(self._driver.electors[election].lease_ns // 2 // NS_PER_MS, MAX_STOP_MS)
+        stop_ms = min(self._driver.electors[election].lease_ns // 2 // MILLISECOND_NS, MAX_STOP_MS)
         return replace(window, start_ms=window.start_ms - stop_ms)
 
     def _windows_at(self, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
@@ -116,6 +119,6 @@ async def wait_for_blackouts(must_wait: Callable[[str], bool], elections: Collec
 
     The wait lasts at most as long as the longest window, even if the system clock changes.
     """
-    deadline = clock.now_ns() + (MAX_STOP_MS + BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
+    deadline = clock.now_ns() + (MAX_STOP_MS + BEFORE_DUE_MS + AFTER_DUE_MS) * MILLISECOND_NS
     while any(map(must_wait, elections)) and clock.now_ns() < deadline:  # noqa: ASYNC110 - cron's exit raises no event
         await asyncio.sleep(POLL_INTERVAL_S)

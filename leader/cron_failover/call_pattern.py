@@ -7,7 +7,7 @@ a random delay can match by chance, and a schedule can change. So cron's regular
 from dataclasses import dataclass
 from math import gcd
 
-from leader.model.schedule import MINUTE_MS
+from leader.base.durations import MINUTE_MS
 
 MAX_CRON_DELAY_MS = 5_000
 """How long after the full minute a call is still on time. Cron starts its jobs within 2 s."""

@@ -8,24 +8,24 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import HOUR_MS, MILLISECOND_NS, MINUTE_MS
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.call_pattern import minute_of
 from leader.cron_failover.external_jobs import ExternalJob, record_caller, record_own_call
 from leader.cron_failover.waiting_calls import CallAnnouncement, LocalCallTracker, SharedCallRule, WaitingCall
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.model.cron_readiness import CALL_TIMEOUT_MS, CronReadiness
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 
-MAX_SILENCE_NS = HOUR_MS * NS_PER_MS
+MAX_SILENCE_NS = HOUR_MS * MILLISECOND_NS
 """How long a missed call counts. The next job may be days away, and cron may be repaired before then."""
-RECOVERY_NS = MINUTE_MS * NS_PER_MS
+RECOVERY_NS = MINUTE_MS * MILLISECOND_NS
 """How long a cron that was hung may take to make up for the minutes that it missed."""
-MAX_OBSERVATION_GAP_NS = 10_000 * NS_PER_MS
+MAX_OBSERVATION_GAP_NS = 10_000 * MILLISECOND_NS
 """After a longer gap between observations, the agent was stalled and may have missed calls."""
-CLOCK_TOLERANCE_NS = 1000 * NS_PER_MS
-MIN_CLOCK_STEP_NS = 5000 * NS_PER_MS
+CLOCK_TOLERANCE_NS = 1000 * MILLISECOND_NS
+MIN_CLOCK_STEP_NS = 5000 * MILLISECOND_NS
 
 
 @dataclass(slots=True)
@@ -83,7 +83,9 @@ class CronReadinessDetector:
 
     def on_jobs_running(self, jobs: Iterable[str], now: Instant) -> None:
         """Record the jobs that run on this node. Some cron daemons skip a line while its job runs."""
-        recent = {job: at for job, at in self._running_at.items() if now - at < 2 * MINUTE_MS * NS_PER_MS}
+        recent = {
+            job: at for job, at in self._running_at.items() if now - at < 2 * MINUTE_MS * MILLISECOND_NS
+        }
         self._running_at = recent | dict.fromkeys(jobs, now)
 
     def on_cron_restarted(self, wall_ms: int) -> None:
@@ -208,8 +210,8 @@ class CronReadinessDetector:
 
     def _check_clock(self, now: Instant, wall_ms: int) -> None:
         gap_ns = now - self._observed_at
-        if abs((wall_ms - self._observed_wall_ms) * NS_PER_MS - gap_ns) >= MIN_CLOCK_STEP_NS:
-            self._clock_trusted_at = now + CLOCK_CHANGE_MARGIN_MS * NS_PER_MS
+        if abs((wall_ms - self._observed_wall_ms) * MILLISECOND_NS - gap_ns) >= MIN_CLOCK_STEP_NS:
+            self._clock_trusted_at = now + CLOCK_CHANGE_MARGIN_MS * MILLISECOND_NS
         if gap_ns > MAX_OBSERVATION_GAP_NS:
             self._expects_calls_after = now + CLOCK_TOLERANCE_NS
         self._observed_at, self._observed_wall_ms = now, wall_ms
@@ -233,7 +235,7 @@ class CronReadinessDetector:
 
 def _instant(at_ms: int, now: Instant, wall_ms: int) -> Instant:
     """Convert the Unix time `at_ms` to the boot clock."""
-    return now + (at_ms - wall_ms) * NS_PER_MS
+    return now + (at_ms - wall_ms) * MILLISECOND_NS
 
 
 def _inventory_state(node: NodeCronSnapshot, election: str) -> CronReadiness:

@@ -6,13 +6,13 @@ Such a job would stop after a hand-over, unless the successor calls it too.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from leader.election.rules.events import NS_PER_MS, Instant
-from leader.model.schedule import DAY_MS
+from leader.base.durations import DAY_MS, MILLISECOND_NS
+from leader.election.rules.events import Instant
 
 MAX_EXTERNAL_JOBS, MAX_CALLERS = 200, 32
 EXPIRY_INTERVALS = 3
 """A job no longer recurs after this many intervals without a call. So a repeated trial soon expires."""
-MAX_EXPIRY_NS = 8 * DAY_MS * NS_PER_MS
+MAX_EXPIRY_NS = 8 * DAY_MS * MILLISECOND_NS
 """Enough for a weekly timer."""
 
 

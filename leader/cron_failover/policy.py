@@ -14,10 +14,11 @@ moving it back. An older agent does not know rule 1, which is why it blocks rule
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, CandidateNode, HandoverPolicyEvent, Instant
+from leader.election.rules.events import CandidateNode, HandoverPolicyEvent, Instant
 from leader.election.rules.handover_policy import HandoverProposal
 from leader.election.rules.successors import PreemptionPolicy, best_candidate, is_live
 from leader.model.cron_readiness import (
@@ -28,12 +29,12 @@ from leader.model.cron_readiness import (
     CronReadinessReport,
 )
 
-GRACE_NS = 9000 * NS_PER_MS
+GRACE_NS = 9000 * MILLISECOND_NS
 """Outlasts an outage of 5 s whose end is noticed up to 4 s late."""
 MIN_READY_MS = 30_000
-SILENT_HANDOVER_INTERVAL_NS = 600_000 * NS_PER_MS
+SILENT_HANDOVER_INTERVAL_NS = 600_000 * MILLISECOND_NS
 """Silence is indirect evidence, and its cause may be the same on every node."""
-RANK_HOLD_NS = 30_000 * NS_PER_MS
+RANK_HOLD_NS = 30_000 * MILLISECOND_NS
 """How long a node still ranks last without evidence, as during a rescan or a restart of either node."""
 
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, SECOND_MS, SECOND_NS
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import CoalescingTimer, RedisHeartbeatSchedule
 from leader.claims.coordinator import JobCoordinator
@@ -29,7 +30,7 @@ from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.driver import ElectionDriver
 from leader.election.notifications import announce_operator_choice
 from leader.election.rules.calls import HandoverAnnouncement
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.store import boot_id
 from leader.election.worker import RedisElectionWorker
 from leader.membership.entry import WAITING_CALLS
@@ -44,8 +45,8 @@ from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import ClusterView, LocalCron
 
-FAULT_INTERVAL_NS = 4 * clock.SECOND_NS
-IDLE_INTERVAL_NS = 7 * clock.SECOND_NS
+FAULT_INTERVAL_NS = 4 * SECOND_NS
+IDLE_INTERVAL_NS = 7 * SECOND_NS
 """Faults arrive as events, so until then polling only shows the detector that the agent has not stalled."""
 
 
@@ -82,7 +83,7 @@ class CronReadinessMonitor:
         self._registry = registry
         self._event_bus = event_bus
         self._node = config.node.name
-        self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
         self._electors = driver.electors
         self._policies = policies
         self._unsuitable_nodes = unsuitable_nodes
@@ -220,7 +221,7 @@ class CronReadinessMonitor:
             deadlines.append(cron_handover_at(policy, elector, now) or now)
             deadlines.append(self._detectors[election].next_check_at(now, wall_ms) or now)
         if pending := [deadline for deadline in deadlines if deadline > now]:
-            self._timer.schedule((min(pending) - now) / clock.SECOND_NS)
+            self._timer.schedule((min(pending) - now) / SECOND_NS)
         self._log_changes(now)
         self._state_file.flush()
 
@@ -296,7 +297,5 @@ class CronReadinessMonitor:
 
 def _is_near_offset_change(wall_ms: int) -> bool:
     """Return whether this machine's UTC offset changes within three hours before or after a time."""
-    before, after = (
-        (wall_ms + ms) // clock.SECOND_MS for ms in (-CLOCK_CHANGE_MARGIN_MS, CLOCK_CHANGE_MARGIN_MS)
-    )
+    before, after = ((wall_ms + ms) // SECOND_MS for ms in (-CLOCK_CHANGE_MARGIN_MS, CLOCK_CHANGE_MARGIN_MS))
     return time.localtime(before).tm_gmtoff != time.localtime(after).tm_gmtoff

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from leader.base import clock
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.base.immutable import immutable
 from leader.demo.crontab import FAILING_ATTEMPTS, GUARDS, ONCE, RETRIED_LINE
 from leader.demo.stage import (

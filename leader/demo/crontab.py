@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from leader.base import clock
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.demo.nodes import DemoNode, clean_environment
 from leader.tui.demo import DemoGuardRow, DemoTick
 

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from leader.base import clock
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.base.process_group import KillOnExitProcessGroup
 from leader.demo.crontab import DemoCronScheduler
@@ -24,7 +24,7 @@ NODES = ("node-1", "node-2", "node-3")
 INSTANCES = "abcde"
 POLL_S = 0.02
 FINE_POLL_S = 0.003
-START_TIMEOUT_MS = 60_000
+START_TIMEOUT_MS = MINUTE_MS
 
 UP, KILLED, HUNG, EMPTIED = "up", "killed", "hung", "emptied"
 

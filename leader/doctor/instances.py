@@ -11,17 +11,15 @@ from itertools import combinations
 from math import ceil
 from statistics import median
 
-from leader.base.durations import format_duration
+from leader.base.durations import DAY_MS, MILLISECOND_NS, format_duration
 from leader.base.immutable import immutable
 from leader.base.plurals import format_server_share
 from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.probe import RedisProbeResult
 from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.reload_policy import restore_command
-from leader.model.schedule import DAY_MS
 from leader.problems.safeguard_rules import MAX_SAFE_LEASE_MS
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.executable import MIN_VERSION
@@ -108,7 +106,7 @@ def min_lease_ms(probe: RedisProbeResult) -> int:
     Connecting outlasts a request, and may take a whole lease.
     """
     heartbeats_ns = 2 * max(probe.heartbeats_ns, default=0)
-    return ceil(max(probe.connect_ns, TIMEOUTS_PER_LEASE * heartbeats_ns) / NS_PER_MS)
+    return ceil(max(probe.connect_ns, TIMEOUTS_PER_LEASE * heartbeats_ns) / MILLISECOND_NS)
 
 
 def describe_latency(quorum: QuorumProbeResults) -> str:
@@ -342,4 +340,4 @@ def _number(probe: RedisProbeResult, name: str) -> int:
 
 
 def _ms(duration_ns: int) -> str:
-    return f"{duration_ns / NS_PER_MS:.1f}"
+    return f"{duration_ns / MILLISECOND_NS:.1f}"

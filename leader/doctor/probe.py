@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from redis.exceptions import RedisError, ResponseError
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.base.validators import require_strings
@@ -210,7 +211,7 @@ class RedisProbe:
         self._resolver = CachingDnsResolver(self._endpoint.address.host, self._endpoint.address.port)
         self._keyspace = keyspace
         self._elections = list(elections)
-        self._timeout_ns = clock.SECOND_NS
+        self._timeout_ns = SECOND_NS
         self._watch_s = configuration.lease_ms / 1000 * WATCHED_LEASES
         user = self._endpoint.credentials.username or "default"
         self._error_context = RedisErrorContext(
@@ -316,9 +317,9 @@ class RedisProbe:
 
         `extra_timeout_s` is added to the probe's usual timeout.
         """
-        connection = RedisConnection(self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS)
+        connection = RedisConnection(self._endpoint, self._resolver, self._timeout_ns / SECOND_NS)
         # Opening and the check each need about as many round trips as the first heartbeat did.
-        timeout_s = (self._timeout_ns + 2 * self._result.connect_ns) / clock.SECOND_NS + extra_timeout_s
+        timeout_s = (self._timeout_ns + 2 * self._result.connect_ns) / SECOND_NS + extra_timeout_s
         try:
             async with asyncio.timeout(timeout_s):
                 await connection.open()

@@ -8,9 +8,10 @@ how much time passed, since its clocks may have stopped too, so it steps down an
 from collections.abc import Callable
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause
+from leader.election.rules.events import Instant, LeadershipEndCause
 
 MAX_CHECK_INTERVAL_NS = 5_000_000_000
 MIN_FREEZE_NS = 1_000_000_000
@@ -93,11 +94,13 @@ def detect_stalls(
     freeze_ns = max(MIN_FREEZE_NS, lease_ns // 4)
     forces_step_down = asleep + late > lease_ns * 5 // 12
     if asleep > freeze_ns:
-        stalls.append(FreezeOrClockJump("suspended", asleep // NS_PER_MS, forces_step_down))
+        stalls.append(FreezeOrClockJump("suspended", asleep // MILLISECOND_NS, forces_step_down))
     if late > freeze_ns:
-        stalls.append(FreezeOrClockJump("frozen", late // NS_PER_MS, forces_step_down))
+        stalls.append(FreezeOrClockJump("frozen", late // MILLISECOND_NS, forces_step_down))
     if abs(jumped) > max(lease_ns, elapsed) // 10:
-        stalls.append(FreezeOrClockJump("clock-jumped", round(jumped / NS_PER_MS), forces_step_down=True))
+        stalls.append(
+            FreezeOrClockJump("clock-jumped", round(jumped / MILLISECOND_NS), forces_step_down=True)
+        )
     return stalls
 
 

@@ -4,7 +4,7 @@ from bisect import bisect_left
 from collections import deque
 from itertools import accumulate
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.base.immutable import immutable
 
 MAX_SAMPLES = 200

@@ -3,24 +3,20 @@
 from collections.abc import Iterable
 from typing import assert_never
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.snapshot import (
     NO_MAJORITY_SEEN,
     LeadershipStatus,
 )
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import (
-    NS_PER_MS,
-    Instant,
-    LeaseClaimBlockReason,
-    LeaseClaimsBlocked,
-)
+from leader.election.rules.events import Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
 
 
 def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
     """Return whether this node leads and for how long that is guaranteed (rule R6 in DESIGN.md)."""
     # Rounded down, so that the answer never promises time beyond the deadline.
-    remaining_ms = elector.remaining_ns(now) // NS_PER_MS
+    remaining_ms = elector.remaining_ns(now) // MILLISECOND_NS
     leads = remaining_ms > 0 and elector.tenure is not None
     holder = elector.tenure.holder if leads and elector.tenure else None
     seen = None if leads else elector.election_state.current_holder(now)

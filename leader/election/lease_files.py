@@ -34,22 +34,23 @@ from functools import cache
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.files import check_directory_owner
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.threads import start_with_signals_blocked
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 
 SUFFIX = ".leases"
 DIRECTORY_MODE = 0o755
 SEPARATOR = ":"
 """Never occurs in an election or node name."""
 
-UPTIME_RESOLUTION_NS = 10 * NS_PER_MS
+UPTIME_RESOLUTION_NS = 10 * MILLISECOND_NS
 """The resolution of `/proc/uptime`."""
-MARGIN_NS = 10 * NS_PER_MS
+MARGIN_NS = 10 * MILLISECOND_NS
 """The minimum lease time that must remain when a reader checks the clock."""
-DRIFT_NS = 20 * NS_PER_MS
+DRIFT_NS = 20 * MILLISECOND_NS
 """The allowed difference of `/proc/uptime` from the boot clock: its resolution plus read time."""
 MIN_EXTENSION_DIVISOR = 10
 """A file is not renamed for an extension shorter than the lease divided by this."""

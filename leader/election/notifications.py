@@ -13,6 +13,7 @@ import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.scheduling import CoalescingTimer
 from leader.election.rules.calls import (
     HandoverAnnouncement,
@@ -22,7 +23,7 @@ from leader.election.rules.calls import (
     PublishedLeaseRecord,
 )
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, ElectorEvent, HandoverAnnounced
+from leader.election.rules.events import ElectorEvent, HandoverAnnounced
 from leader.election.wire import encode_announcement
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.redis_client.client import RedisServerClient
@@ -153,7 +154,7 @@ async def announce_operator_choice(
     await asyncio.gather(*map(send, responding_workers(workers, clock.now_ns())))
 
 
-MAX_ROUND_TRIP_NS = 3 * NS_PER_MS
+MAX_ROUND_TRIP_NS = 3 * MILLISECOND_NS
 """A slower server would still be busy with the announcement when the release arrives."""
 
 

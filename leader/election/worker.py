@@ -13,6 +13,7 @@ from random import SystemRandom
 from typing import Protocol
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEventBus
 from leader.base.immutable import immutable
 from leader.base.logs import log
@@ -25,13 +26,7 @@ from leader.election.rules.calls import (
     ReleaseLease,
     TakeLease,
 )
-from leader.election.rules.events import (
-    NS_PER_MS,
-    ElectorEvent,
-    Instant,
-    LeaseReplyReceived,
-    LeaseRequestUnanswered,
-)
+from leader.election.rules.events import ElectorEvent, Instant, LeaseReplyReceived, LeaseRequestUnanswered
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 
@@ -328,7 +323,7 @@ class RedisElectionWorker:
             return
         self.problem = None
         self._context.rotation.record_recovery(self.name)
-        outage_ms = (clock.now_ns() - (self._failing_since or clock.now_ns())) // NS_PER_MS
+        outage_ms = (clock.now_ns() - (self._failing_since or clock.now_ns())) // MILLISECOND_NS
         self._failing_since = None
         self._context.event_bus.publish(
             "instance-back", f"Redis server {self.name} votes again", instance=self.name, after_ms=outage_ms

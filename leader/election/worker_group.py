@@ -4,11 +4,11 @@ import asyncio
 import contextlib
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.logs import log
 from leader.config.model import Config
 from leader.election.notifications import BATCH_DELAY_S
 from leader.election.rules.calls import run_id_of
-from leader.election.rules.events import NS_PER_MS
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.errors import ConfigurationError
 
@@ -21,7 +21,7 @@ class RedisWorkerGroup:
         self.is_reloaded = False
         """Whether this process replaced a running agent."""
         self._config_source = config.source
-        self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
         self._duplicate_check_deadline = clock.now_ns() + self._lease_ns
 
     def responding(self) -> frozenset[str]:

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.config.model import Config
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.inventory.local_inventory import LocalCrontabInventory
@@ -40,7 +41,7 @@ class ClusterCrontabInventory:
         self._registry = registry
         self._workers = workers
         self._stores = {name: RedisCronInventoryStore(config.cluster) for name in workers}
-        self._lease_ns = config.quorum.held_lease_ms * clock.MILLISECOND_NS
+        self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
         self._statuses: dict[str, NodeCronStatus | None] = {}
         self._nodes = {local.current.node: local.current}
         self._cache: dict[str, tuple[CrontabInventory | None, int]] = {}

@@ -14,10 +14,10 @@ is one too. Sources: `load_database` and `set_time` in Debian's cron 3.0pl1-162,
 from collections.abc import Mapping
 from dataclasses import field, replace
 
+from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
 from leader.cron.dialects import BUSYBOX, CRONIE, CronDialect
 from leader.cron.ownership import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
-from leader.model.schedule import MINUTE_MS
 
 BUSYBOX_CHECK_INTERVAL_MS = 10_000
 """While a job runs. Otherwise it checks once a minute, as the others do."""

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from leader.base import clock
-from leader.base.clock import MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from leader.base.logs import log
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import astuple, field, replace
 from typing import NamedTuple
 
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.inventory.crontab_versions import MAX_CHECK_DELAY_MS, CrontabVersion, CrontabVersions
 from leader.inventory.wire import digest_of
@@ -20,7 +21,7 @@ from leader.model.inventory import (
     CrontabIssue,
     GuardedCrontabLine,
 )
-from leader.model.schedule import HOUR_MS, MINUTE_MS, TimeZone
+from leader.model.schedule import TimeZone
 
 MAX_FIXED_MTIME_NS = 1_300_000_000 * 10**9
 """Reproducible builds give all files one time, which is usually before 2011."""

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from leader.base.capacity import MAX_LINES
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 from leader.base.files import file_version
 from leader.cron.detection import debian_revision
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
@@ -21,7 +21,6 @@ from leader.inventory.crontab_versions import (
 )
 from leader.inventory.wire import digest_of
 from leader.model.inventory import LOCALTIME
-from leader.model.schedule import MINUTE_MS
 
 PID_FILES = "/run/crond.pid", "/run/cron.pid"
 FIRST_TO_FOLLOW_ZONE = 152

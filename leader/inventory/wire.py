@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import MAX_WALL_MS
+from leader.base.durations import DAY_MS
 from leader.base.sanitize import printable
 from leader.base.validators import require_int, require_name, require_timestamp_ms
 from leader.inventory.crontab_versions import CrontabVersion, CrontabVersions
@@ -24,7 +25,7 @@ from leader.model.inventory import (
     CrontabIssue,
     GuardedCrontabLine,
 )
-from leader.model.schedule import DAY_MS, Schedule, TimeZone
+from leader.model.schedule import Schedule, TimeZone
 
 MAX_INVENTORY_BYTES = 1_000_000
 MAX_TEXT_CHARS = 300

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import NamedTuple
 
+from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
 from leader.model.job_status import TREND_DAYS, JobDayView
 from leader.model.runs import MAX_STORED_RUNS, RunState
-from leader.model.schedule import DAY_MS
 
 MAX_STORED_DAYS = TREND_DAYS + 5
 """The spare days take the runs that a wrong clock has dated, which would otherwise evict real days."""

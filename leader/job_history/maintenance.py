@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection
 
 from leader.base import clock
+from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.immutable import immutable
 from leader.election.rules.events import Instant
@@ -10,9 +11,9 @@ from leader.job_history.store import JobHistoryStore
 from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import JobKey, RunRecord, RunState
 
-ABANDON_TIMEOUT_NS = 5 * clock.SECOND_NS
+ABANDON_TIMEOUT_NS = 5 * SECOND_NS
 """How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""
-PROTECTION_INTERVAL_NS = 10 * clock.MINUTE_NS
+PROTECTION_INTERVAL_NS = 10 * MINUTE_NS
 
 
 @immutable

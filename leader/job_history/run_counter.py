@@ -5,8 +5,9 @@ from collections.abc import Iterable
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.run_cache import MAX_CACHED_RUNS
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
@@ -37,7 +38,7 @@ class RunOutcomeCounter:
             counted_rank = self._counted_ranks.get(run.nonce)
             self._remember_rank(run.nonce, max(counted_rank or 0, run.state.rank))
             is_new = counted_rank is None or counted_rank < run.state.rank
-            is_recent = counted_rank is not None or now - run.age_ms * NS_PER_MS >= self._started_at
+            is_recent = counted_rank is not None or now - run.age_ms * MILLISECOND_NS >= self._started_at
             if run.state in COUNTED_STATES and is_new and is_recent:
                 self.counts[run.job][run.state] += 1
 

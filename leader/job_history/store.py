@@ -13,6 +13,7 @@ from itertools import groupby
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import CoalescingTimer
 from leader.claims.history_interface import RecordedRun
@@ -29,9 +30,9 @@ from leader.records.store import SharedRecordStore
 
 OWN_WRITE_DELAY_S = 0.2
 """The delay for this node's runs. A short job's start and end then take one write."""
-OTHER_WRITE_DELAY_NS = 2 * clock.SECOND_NS
+OTHER_WRITE_DELAY_NS = 2 * SECOND_NS
 FIRST_SYNC_TIMEOUT_S = 0.5
-RESTORE_PERIOD_NS = 20 * clock.SECOND_NS
+RESTORE_PERIOD_NS = 20 * SECOND_NS
 """The time after startup within which a run that a reboot has ended is marked as interrupted."""
 MAX_UNWRITTEN_JOBS = MAX_JOBS
 WARNING_PERCENT = 90
@@ -227,7 +228,7 @@ class JobHistoryStore:
         if start is None or abs(request.tick_ms - start.tick_ms) >= request.gap_ms:
             return None
         _, seen_at = self._last_starts.get(request.job_key, ("", called_at))
-        return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
+        return start if called_at - seen_at < request.gap_ms * MILLISECOND_NS else None
 
     def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""

@@ -21,7 +21,8 @@ from leader.api.run_reporting import (
     report_end,
     retry_end_report,
 )
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.errors import AgentUnreachable, suppress
 from leader.jobs.foreground import (
     REASON_SUPERVISOR_HUNG,

@@ -7,8 +7,8 @@ import time
 
 from leader.api.guard import HandoverGuardConnection, guard_query
 from leader.api.lease_policy import JobStopPolicy
-from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.fastpath import (
     EXIT_LEADER,

@@ -7,14 +7,14 @@ dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `
 
 from _collections_abc import Callable, Mapping
 
-from leader.base.durations import format_duration, parse_duration_ms
+from leader.base.durations import DAY_MS, HOUR_MS, format_duration, parse_duration_ms
 from leader.errors import UsageError
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 
 MAX_EXIT_CODE = 254
 MAX_RETRIES = 100
-MAX_RETRY_DELAY_MS = 3_600_000
-MAX_CATCH_UP_MS = 31 * 86_400_000
+MAX_RETRY_DELAY_MS = HOUR_MS
+MAX_CATCH_UP_MS = 31 * DAY_MS
 
 
 class JobSetting:

@@ -1,7 +1,7 @@
 """When a service's command is started again, and when it counts as failing. Times are passed in."""
 
 from leader.api.lease_policy import NEVER_NS
-from leader.base.clock import MILLISECOND_NS, SECOND_NS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.model.services import FAILING_MARK_MS, FailingMark, ServiceReport, ServiceState
 
 STABLE_NS = 60 * SECOND_NS

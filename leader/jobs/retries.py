@@ -11,8 +11,8 @@ import stat
 
 from leader.api.claims import OK
 from leader.api.lease_policy import REASON_TIME_LIMIT
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, SECOND_NS, format_duration
 from leader.jobs import processes
 from leader.jobs.claimed_run import ClaimedJobRun, JobAttempt
 from leader.jobs.foreground import FORWARDED, SIGNALLED

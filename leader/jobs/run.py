@@ -7,7 +7,8 @@ It waits for leadership (`lease.py`), then runs the command under a supervisor (
 import os
 
 from leader.api.lease_policy import NEVER_NS
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, UsageError
 from leader.jobs.foreground import STOPPED, ForegroundJobRunner

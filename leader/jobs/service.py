@@ -10,7 +10,8 @@ import signal
 from contextlib import closing
 
 from leader.api.guard import HandoverGuardConnection
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns, wall_ms
+from leader.base.clock import now_ns, wall_ms
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.errors import Refused
 from leader.jobs.foreground import SIGNALLED, STOPPED, JobExitStatus
 from leader.jobs.lease import REPORT_AFTER_NS, JobLeadershipClient, check_grace, try_to_lead

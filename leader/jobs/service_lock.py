@@ -13,8 +13,9 @@ import fcntl
 import os
 import struct
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
 from leader.base.digests import blake2b_digest
+from leader.base.durations import SECOND_NS
 from leader.errors import Refused
 
 FLOCK_LAYOUT = "hhqqi0q"

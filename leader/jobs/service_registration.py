@@ -9,7 +9,8 @@ import json
 import socket
 from dataclasses import asdict
 
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.sanitize import printable
 from leader.errors import suppress
 from leader.fastpath import build_request, connect, parse_response

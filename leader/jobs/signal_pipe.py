@@ -4,14 +4,15 @@ import _signal as signal  # type: ignore[import-not-found] # see options.py
 import os
 import select
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import HOUR_MS, MILLISECOND_NS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Self
 
 
-MAX_POLL_MS = 3_600_000
+MAX_POLL_MS = HOUR_MS
 TERMINATING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
 

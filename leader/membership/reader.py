@@ -13,11 +13,11 @@ from typing import Any
 from redis.exceptions import ResponseError
 
 from leader.base import clock
+from leader.base.durations import DAY_MS
 from leader.base.sanitize import is_valid_name
 from leader.base.validators import parse_unsigned, require_list, require_strings
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.wire import registration_digest
-from leader.model.schedule import DAY_MS
 from leader.redis_client.connection import RedisConnection, raise_on_error
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.paging import AdaptivePageSize

@@ -3,15 +3,15 @@
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from leader.base.durations import DAY_MS, MILLISECOND_NS
 from leader.base.snapshot import REJECTED_REASON, NodeView
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.election.rules.events import CandidateNode, Instant
 from leader.membership.entry import (
     NodeRegistryEntry,
     decode,
 )
 from leader.model.cron_readiness import describe_cron_faults
-from leader.model.schedule import DAY_MS
 
 
 class _DecodedNodeEntry(NamedTuple):
@@ -42,8 +42,11 @@ class NodeRegistry:
 
     def update(self, instance: str, registrations: Iterable[RawNodeRegistryEntry], now: Instant) -> None:
         """Replace the registrations known from one Redis server."""
-        self._registrations[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
-        expired_at = now - DAY_MS * NS_PER_MS  # a server that stays down cannot expire its entries itself
+        self._registrations[instance] = {
+            r.node: (now - r.age_ms * MILLISECOND_NS, r.text) for r in registrations
+        }
+        # A server that stays down cannot expire its entries itself.
+        expired_at = now - DAY_MS * MILLISECOND_NS
         for by_node in self._registrations.values():
             for node in [node for node, (at, _) in by_node.items() if at < expired_at]:
                 del by_node[node]
@@ -66,7 +69,7 @@ class NodeRegistry:
 
     def last_seen_ms_ago(self, now: Instant) -> dict[str, int]:
         """Return the time since each node was last seen, including those that have left since."""
-        return {node: max(0, now - at) // NS_PER_MS for node, at in self._seen_at.items()}
+        return {node: max(0, now - at) // MILLISECOND_NS for node, at in self._seen_at.items()}
 
     def _merge(self) -> None:
         """Rebuild the node list from each node's newest registration or deregistration."""
@@ -121,7 +124,7 @@ class NodeRegistry:
         return tuple(
             NodeView(
                 name=node,
-                seen_ms_ago=max(0, now - seen_at) // NS_PER_MS,
+                seen_ms_ago=max(0, now - seen_at) // MILLISECOND_NS,
                 version=entry.version,
                 generation=entry.generation,
                 roles=dict(entry.roles),

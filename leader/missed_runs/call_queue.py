@@ -8,6 +8,7 @@ from typing import Protocol
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import wait_for_event
 from leader.claims.run_tracker import JobRunTracker
@@ -26,7 +27,7 @@ from leader.records.store import SharedRecordStore
 
 RETRY_INTERVAL_S = 1.0
 SYNC_TIMEOUT_S = 10.0
-REFRESH_TIMEOUT_NS = clock.MINUTE_NS
+REFRESH_TIMEOUT_NS = MINUTE_NS
 """How long a miss waits, beyond one lease, for servers that answer heartbeats but return no claims."""
 
 
@@ -61,7 +62,7 @@ class UnconfirmedMissQueue:
     ) -> None:
         """Load the saved misses."""
         self._voters = quorum_voters(config.quorum)
-        self._lease_ns = config.quorum.held_lease_ms * clock.MILLISECOND_NS
+        self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
         self._history = history
         self._records = records
         self._runs = runs
@@ -170,7 +171,7 @@ class UnconfirmedMissQueue:
     def _record(self, miss: UnconfirmedMiss, now_ms: int) -> None:
         self._history.record(miss.run, miss.gap_ms, in_crontab=miss.in_crontab)
         # A leader of version 0.1 reads no history, so it needs the run on the Redis servers.
-        called_at = clock.now_ns() - max(0, now_ms - miss.run.tick_ms) * clock.MILLISECOND_NS
+        called_at = clock.now_ns() - max(0, now_ms - miss.run.tick_ms) * MILLISECOND_NS
         self._runs.report(ReportRunOutcome(miss.run, miss.gap_ms), called_at)
 
     def _all(self) -> Iterator[UnconfirmedMiss]:

@@ -15,6 +15,7 @@ agents of released versions would restore the miss at every merge.
 from collections.abc import Mapping
 from dataclasses import replace
 
+from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
 from leader.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS
@@ -23,7 +24,6 @@ from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.job_status import JobDisableRecord
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunRecord
-from leader.model.schedule import MINUTE_MS
 
 
 @immutable

@@ -4,13 +4,14 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEvent
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import last_renewal, sees_majority
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause
+from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.membership.registry import NodeRegistry
 from leader.missed_runs.cron_interruptions import CronInterruptionDetector
 from leader.missed_runs.gaps import (
@@ -152,7 +153,7 @@ class GapObserver:
 
 def to_wall_ms(at: Instant) -> int:
     """Convert an instant of this process to Unix milliseconds."""
-    return clock.wall_ms() - (clock.now_ns() - at) // NS_PER_MS
+    return clock.wall_ms() - (clock.now_ns() - at) // MILLISECOND_NS
 
 
 def _released_holders(elector: Elector) -> list[LeaseHolder]:

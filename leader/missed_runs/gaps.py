@@ -10,12 +10,12 @@ All times are by the local wall clock. No election decision depends on this modu
 from collections.abc import Callable
 from dataclasses import replace
 
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.model.cron_readiness import CALL_TIMEOUT_MS, CronReadiness
 from leader.model.handover import is_leader_lines
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 
 MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""

@@ -20,13 +20,14 @@ All times are by the leader's wall clock. No election decision depends on this m
 from dataclasses import replace
 
 from leader.base.digests import blake2b_digest
+from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
 from leader.missed_runs.gaps import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_uncertain_runs
 from leader.missed_runs.line_history import LineHistory, RememberedLine, common_lines
 from leader.model.handover import AFTER_DUE_MS, is_leader_lines
 from leader.model.inventory import CronGuardCommand
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import MINUTE_MS, YEAR_MS
+from leader.model.schedule import YEAR_MS
 
 
 @immutable

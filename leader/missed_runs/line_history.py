@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from leader.base.capacity import MAX_LINES
 from leader.base.digests import blake2b_digest
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 
 ONCE_GUARDS = CronGuardCommand.ONCE, CronGuardCommand.LEADER_ONCE
 REFRESH_INTERVAL_MS = HOUR_MS

@@ -10,6 +10,7 @@ from functools import cache, partial
 from typing import NamedTuple, Protocol
 
 from leader.base.capacity import MAX_JOBS, MAX_LINES
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.steps import Steps
 from leader.missed_runs.ignored_lines import with_ignored_lines
 from leader.missed_runs.line_history import (
@@ -27,7 +28,7 @@ from leader.model.job_history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.node_ranking import choose_node
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, Schedule, TimeZone
+from leader.model.schedule import YEAR_MS, Schedule, TimeZone
 from leader.records.model import ReplicatedTable
 
 CALL_TIMEOUT_MS = 2 * MINUTE_MS

@@ -14,11 +14,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_NS
 from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
-from leader.election.rules.events import NS_PER_MS, LeadershipEndCause
+from leader.election.rules.events import LeadershipEndCause
 from leader.membership.entry import IS_LEADER_CHECKPOINT
 from leader.membership.registry import NodeRegistry
 from leader.missed_runs.cron_interruptions import CRON_STARTUP_MS
@@ -43,14 +44,13 @@ from leader.missed_runs.reports import (
 from leader.model.handover import is_leader_lines
 from leader.model.inventory import CRONTAB_POLL_MS, SCAN_TIMEOUT_S, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import MINUTE_MS
 from leader.model.uncertain_runs import PossiblyMissedRunsReport
 from leader.model.view import ClusterView, LocalCron
 from leader.records.model import ReplicatedTable
 
-STALL_RECOVERY_NS = 500 * NS_PER_MS
+STALL_RECOVERY_NS = 500 * MILLISECOND_NS
 """The time after a stall in which a frozen cron makes its late calls, and the agent steps down if it must."""
-MAX_SCAN_WAIT_NS = 2 * SCAN_TIMEOUT_S * clock.SECOND_NS
+MAX_SCAN_WAIT_NS = 2 * SCAN_TIMEOUT_S * SECOND_NS
 """A leader whose lines stay unknown for longer is not expected to confirm runs."""
 PLANNED_CAUSES = (
     LeadershipEndCause.RELEASED,
@@ -136,11 +136,13 @@ class PossiblyMissedRunRecorder:
         """Sleep until the next heartbeat, and return whether this process stalled meanwhile."""
         started_at, sleep_ns = clock.now_ns(), STALL_RECOVERY_NS
         if has_stalled:
-            await asyncio.sleep(sleep_ns / clock.SECOND_NS)
+            await asyncio.sleep(sleep_ns / SECOND_NS)
         else:
-            sleep_ns = await heartbeats.sleep(min(heartbeats.interval_ns, CRONTAB_POLL_MS * NS_PER_MS))
+            sleep_ns = await heartbeats.sleep(min(heartbeats.interval_ns, CRONTAB_POLL_MS * MILLISECOND_NS))
         # A stall that ends the leadership lasts 5/12 of a lease, of which a sleep may hide a third.
-        return clock.now_ns() - started_at - sleep_ns > self._config.quorum.held_lease_ms * NS_PER_MS // 12
+        return (
+            clock.now_ns() - started_at - sleep_ns > self._config.quorum.held_lease_ms * MILLISECOND_NS // 12
+        )
 
     def update(self, *, may_confirm: bool = True, is_final: bool = False) -> None:
         """Report the periods with a known cause, and then the remaining runs that nobody confirmed.

@@ -1,10 +1,12 @@
 """Limits that `once` shares with the agent: the gap between two runs, the wait timeout and the output.
 
-This module is on the fast path, so it imports nothing.
+This module is on the fast path, so it imports only the units of time.
 """
 
+from leader.base.durations import DAY_MS
+
 DEFAULT_GAP_MS = 45_000
-MAX_GAP_MS = 7 * 24 * 3600 * 1000
+MAX_GAP_MS = 7 * DAY_MS
 MAX_CLOCK_LAG_MS = 10_000
 """The tolerated lag of a node's clock; the wait must be this much shorter than the gap."""
 MIN_DEFAULT_WAIT_MS = 30_000

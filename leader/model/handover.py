@@ -5,10 +5,10 @@ two of those calls, both nodes get a yes or neither does. So a stop, a step-down
 such a line is due. `leader once` needs no wait, because its claim survives the hand-over.
 """
 
+from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import MINUTE_MS
 
 BEFORE_DUE_MS = 3_000
 """Covers a successor whose clock is 2 s ahead, and the hand-over itself."""

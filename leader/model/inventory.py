@@ -10,16 +10,10 @@ from dataclasses import field
 from enum import StrEnum
 from functools import cached_property
 
+from leader.base.durations import HOUR_MS
 from leader.base.immutable import immutable
 from leader.model.runs import JobKey
-from leader.model.schedule import (
-    EVERY_MINUTE,
-    HOUR_MS,
-    MAX_SEARCH_MS,
-    UTC,
-    Schedule,
-    TimeZone,
-)
+from leader.model.schedule import EVERY_MINUTE, MAX_SEARCH_MS, UTC, Schedule, TimeZone
 
 CLOCK_CHANGE_MARGIN_MS = 3 * HOUR_MS
 """Cron makes up for or omits runs after a clock change of up to three hours. Source: cron(8)."""

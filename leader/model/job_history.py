@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
+from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms
 from leader.model.runs import DISABLED, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
@@ -26,7 +27,7 @@ UNCALLED_NONCE_PREFIX = "due-"
 """Marks a missed run that was due by the crontab, but for which no node called `leader once`."""
 
 MAX_RUNNING_RUNS = 100
-JOB_EXPIRY_MS = 35 * 24 * 3_600_000
+JOB_EXPIRY_MS = 35 * DAY_MS
 """A job that is in no crontab is dropped after this long without a call."""
 
 

@@ -2,12 +2,10 @@
 
 from collections.abc import Sequence
 
-from leader.base.durations import format_duration
+from leader.base.durations import DAY_MS, MINUTE_MS, SECOND_MS, format_duration
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.model.schedule import DAY_MS, MINUTE_MS
 
-SECOND_MS = 1000
 MAX_MUTE_MS = 7 * DAY_MS
 MAX_MUTED_JOBS = 50
 MAX_NAMED_JOBS = 3

@@ -5,10 +5,10 @@ from dataclasses import field, replace
 from functools import cached_property
 from typing import NamedTuple
 
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, CrontabInventory, GuardedCrontabLine, LineKey
 from leader.model.runs import JobKey
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 
 BEFORE_CLOCK_STEP_MS = 5 * MINUTE_MS
 """A step cannot affect earlier runs. This only covers calls that were still under way."""

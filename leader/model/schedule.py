@@ -7,11 +7,9 @@ numbers, so other nodes need neither its cron dialect nor its time zone database
 from collections.abc import Iterator
 from datetime import date, timedelta
 
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.immutable import immutable
 
-MINUTE_MS = 60_000
-HOUR_MS = 60 * MINUTE_MS
-DAY_MS = 24 * HOUR_MS
 YEAR_MS = 366 * DAY_MS
 MAX_SEARCH_MS = 4 * YEAR_MS
 """How far ahead to look for a next run: enough for 29 February."""

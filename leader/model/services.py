@@ -3,11 +3,12 @@
 from collections.abc import Mapping
 from enum import StrEnum
 
+from leader.base.durations import HOUR_MS
 from leader.base.immutable import immutable
 
 MAX_SERVICES = 32
 """The services of one node, in all its elections. Their reports must fit into its registry entry."""
-FAILING_MARK_MS = 3_600_000
+FAILING_MARK_MS = HOUR_MS
 """How long a service that is not started again counts as failing. Its node may have been repaired since."""
 
 

@@ -3,6 +3,7 @@
 from typing import Any
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.validators import clamp_int, require_name
@@ -17,7 +18,7 @@ from leader.model.known_candidates import (
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 
-UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
+UPDATE_INTERVAL_NS = 5 * SECOND_NS
 RECORD_KEY = "cluster"
 MAX_CANDIDATE_CHARS = MAX_NAME_LENGTH + 25
 

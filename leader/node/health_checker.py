@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Mapping
 
 from leader.base import subprocesses
-from leader.base.clock import SECOND_MS
+from leader.base.durations import MINUTE_MS, SECOND_MS
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import run_in_thread
 from leader.base.snapshot import FIRST_CHECK_PENDING, HostResourceUsage
@@ -24,7 +24,7 @@ from leader.node.vitals import (
     read_vitals,
 )
 
-DISPLAY_INTERVAL_MS = 60_000
+DISPLAY_INTERVAL_MS = MINUTE_MS
 """The minimum interval between samples if vitals are only displayed."""
 
 

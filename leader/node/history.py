@@ -9,11 +9,12 @@ import contextlib
 from dataclasses import asdict, dataclass, fields, replace
 
 from leader.base import clock
+from leader.base.durations import DAY_MS, MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.base.snapshot import LeadershipPeriodView, StallOrClockJumpView
 from leader.base.validators import require_int, require_strings
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause
+from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.membership.entry import MAX_NUMBER, PublishedLeadershipEndCause, trim_ends
 from leader.node.history_file import HistoryLine, LeadershipHistoryFile
 
@@ -21,7 +22,7 @@ MAX_LEADERSHIPS = 1000
 MAX_INCIDENTS = 200
 COMPACTION_SLACK = 100
 """The file is compacted when it exceeds twice the live entries by this many lines."""
-MAX_LEADERSHIP_MS = 10 * 366 * 24 * 3600 * 1000
+MAX_LEADERSHIP_MS = 10 * 366 * DAY_MS
 """No leadership lasts longer, so an older term is not a timestamp."""
 MIN_PUBLISHED_ENDS = 5
 RECENT_END_MS = 120_000
@@ -181,7 +182,7 @@ class LeadershipHistory:
             self._mark_gap_unknown(election)
         age_ms = _estimate_age_ms(term) if blind else 0
         entry = LeadershipHistoryEntry(
-            election, term, node, clock.wall_ms() - age_ms, since=now - age_ms * NS_PER_MS
+            election, term, node, clock.wall_ms() - age_ms, since=now - age_ms * MILLISECOND_NS
         )
         self._entries[election, term] = self._ongoing[election] = entry
         self._write(entry.line())
@@ -204,9 +205,11 @@ class LeadershipHistory:
         if entry is None or (entry.cause, entry.reason) == (end.cause, end.reason):
             return
         if entry.ended_ms is None:
-            entry.ended_ms = clock.wall_ms() - (clock.now_ns() - at) // NS_PER_MS
+            entry.ended_ms = clock.wall_ms() - (clock.now_ns() - at) // MILLISECOND_NS
             lasted_ms = entry.ended_ms - entry.began_ms
-            entry.lasted_ms = max(0, lasted_ms if entry.since is None else (at - entry.since) // NS_PER_MS)
+            entry.lasted_ms = max(
+                0, lasted_ms if entry.since is None else (at - entry.since) // MILLISECOND_NS
+            )
             if self._ongoing.get(entry.election) is entry:
                 del self._ongoing[entry.election]
         entry.cause, entry.reason = end.cause, end.reason
@@ -350,7 +353,7 @@ def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant
     lasted_ms = entry.lasted_ms
     if entry.ended_ms is None:
         lasted_ms = (
-            clock.wall_ms() - entry.began_ms if entry.since is None else (now - entry.since) // NS_PER_MS
+            clock.wall_ms() - entry.began_ms if entry.since is None else (now - entry.since) // MILLISECOND_NS
         )
     is_unseen = entry.ended_ms is None or next_began_ms is None or entry.unseen
     return LeadershipPeriodView(

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 
 from leader.base import subprocesses
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.base.logs import log
 from leader.config.model import ElectionConfig
 from leader.election.rules.coordinator import RunLeadershipHooks

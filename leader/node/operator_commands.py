@@ -12,8 +12,7 @@ from dataclasses import replace
 from typing import Any, Protocol, TypeVar
 
 from leader.base import clock
-from leader.base.clock import SECOND_MS
-from leader.base.durations import format_duration
+from leader.base.durations import MILLISECOND_NS, SECOND_MS, format_duration
 from leader.base.event_bus import AgentEventBus
 from leader.base.immutable import immutable
 from leader.base.logs import log
@@ -432,7 +431,7 @@ class OperatorCommandHandler:
         self._check_gone(node, nodes, clock.now_ns())
         # Later than its last entry on any server, but not so recent that its jobs seem to be running.
         left_at = nodes[node][0] + self._lease_ns
-        age_ms = (clock.now_ns() - left_at) // clock.MILLISECOND_NS
+        age_ms = (clock.now_ns() - left_at) // MILLISECOND_NS
         self._check_dropped(node, await self._forget(node, age_ms))
         self._registry.mark_as_left(node, left_at)
 

@@ -6,14 +6,14 @@ from typing import Protocol
 
 from leader import __version__
 from leader.base import clock
-from leader.base.clock import SECOND_NS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.snapshot import HostResourceUsage
 from leader.config.model import Config
 from leader.election.configuration import quorum_voters
 from leader.election.eligibility import EligibilityTracker
 from leader.election.leadership_status import claim_rejection
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause
+from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.election.rules.quorum import lower_median
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.membership.entry import (
@@ -30,7 +30,7 @@ from leader.node.health_checker import HealthChecker
 from leader.node.successor_waiter import SuccessorWaiter
 from leader.records.store import SharedRecordStore
 
-ENTRY_CACHE_NS = 20 * NS_PER_MS
+ENTRY_CACHE_NS = 20 * MILLISECOND_NS
 """How long an encoded entry is reused: a heartbeat goes to all servers at once."""
 
 MIN_VITALS_INTERVAL_S = 60

@@ -3,7 +3,8 @@
 from dataclasses import replace
 from pathlib import Path
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.base.snapshot import ClusterStatusView
 from leader.config.model import Config
 from leader.election.configuration import compatibility_key, quorum_voters

@@ -12,13 +12,13 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from leader.base import clock
-from leader.base.durations import format_duration
+from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.claims.coordinator import JobCoordinator
 from leader.election.driver import ElectionDriver
 from leader.election.rules.drains import Drain, DrainPhase
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.shutdown import ShutdownSignal, drain
 from leader.errors import Refused
 from leader.model.handover import POLL_INTERVAL_S
@@ -176,7 +176,7 @@ class PendingStepDown:
 
     @property
     def _has_timed_out(self) -> bool:
-        return clock.now_ns() - self._waiting_since >= self.requests[0].timeout_ms * NS_PER_MS
+        return clock.now_ns() - self._waiting_since >= self.requests[0].timeout_ms * MILLISECOND_NS
 
     def _is_line_due(self) -> bool:
         waiting = (request.election for request in self.requests if not request.is_forced)

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import psutil
 
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from leader.base.files import read_stripped
 from leader.base.immutable import immutable
 from leader.base.snapshot import HostResourceUsage

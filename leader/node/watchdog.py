@@ -9,13 +9,13 @@ import asyncio
 import os
 
 from leader.base import clock
-from leader.base.clock import SECOND_NS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.logs import log
 from leader.config.model import WatchdogConfig, WatchdogMode
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause, StepDownRequested
+from leader.election.rules.events import Instant, LeadershipEndCause, StepDownRequested
 from leader.election.rules.tenure import TenureStage
 from leader.node.watchdog_device import (
     WatchdogDevice,
@@ -65,9 +65,9 @@ class WatchdogController:
         self._required = config.mode is WatchdogMode.REQUIRED
         self._timeout_s = config.timeout_s
         self._timeout_ns = config.timeout_s * SECOND_NS
-        self._safe_ns = self._timeout_ns - config.margin_ms * NS_PER_MS
+        self._safe_ns = self._timeout_ns - config.margin_ms * MILLISECOND_NS
         """How long a leader may lead without a renewal: the timeout minus the margin."""
-        self._reserve_ns = config.reserve_ms(lease_ns // NS_PER_MS) * NS_PER_MS
+        self._reserve_ns = config.reserve_ms(lease_ns // MILLISECOND_NS) * MILLISECOND_NS
         self._driver = driver
         self._eligibility = eligibility
         self._lease_ns = lease_ns
@@ -229,7 +229,7 @@ class WatchdogController:
             self._timer.cancel()
         self._timer = None
         if at is not None:
-            delay_ns = max(NS_PER_MS, at - clock.now_ns())
+            delay_ns = max(MILLISECOND_NS, at - clock.now_ns())
             self._timer = asyncio.get_running_loop().call_later(delay_ns / SECOND_NS, self.update)
 
     def _disarm(self) -> None:

@@ -6,10 +6,11 @@ leads for only a moment after an outage cancels their late runs.
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from leader.base.durations import MINUTE_MS
 from leader.model.cluster_state import ClusterState
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import EVERY_MINUTE, MINUTE_MS, Schedule
+from leader.model.schedule import EVERY_MINUTE, Schedule
 from leader.problems.model import list_names
 from leader.problems.node_problems import DOCTOR
 from leader.problems.safeguards import SafeguardReason, reason_on

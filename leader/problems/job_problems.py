@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from leader.base.durations import format_duration
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS, format_duration
 from leader.base.snapshot import describe_clock_skew
 from leader.base.steps import Steps
 from leader.election.rules.events import LeadershipEndCause
@@ -12,7 +12,6 @@ from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
 from leader.model.run_details import RunDetails
 from leader.model.runs import FINISHED_STATES, RunState
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.model.stop_causes import StopCause
 from leader.problems.model import Problem, ProblemKind
 

@@ -6,11 +6,10 @@ cron failover in an election with hooks, is only displayed (see `leader.safeguar
 
 from collections.abc import Iterator
 
-from leader.base.durations import format_duration
+from leader.base.durations import DAY_MS, format_duration
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
 from leader.model.inventory import CrontabInventory, CrontabIssue, IncompleteScanReason
-from leader.model.schedule import DAY_MS
 from leader.problems.model import MAX_LISTED_NAMES, AlertResolution, Problem, ProblemKind
 from leader.problems.spare_leader import spare_leader_problems
 

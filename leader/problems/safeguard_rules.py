@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
-from leader.base.durations import format_duration
+from leader.base.durations import MINUTE_MS, format_duration
 from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
 from leader.model.cluster_state import ClusterState
@@ -27,7 +27,7 @@ from leader.problems.spare_leader import STOPPED_AGENT_REMEDY, last_server_host,
 MAX_SAFE_LEASE_MS = 20_000
 """After a crash, the followers' calls must still be waiting when the next leader is elected."""
 MAX_REASONS = 50
-STARTUP_MS = 60_000
+STARTUP_MS = MINUTE_MS
 """How long after its start an agent may still be finding out whether its cron works."""
 NOT_SCANNED = "the crontabs have not been scanned"
 READ_LOG = "read the agent's log there: journalctl -u leader"

@@ -17,8 +17,8 @@ from contextlib import suppress
 from time import sleep
 from typing import Protocol
 
-from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.sanitize import name_argument
 from leader.election.configuration import compatibility_key
 from leader.errors import LeaderError, Refused

@@ -7,8 +7,8 @@ leader has renewed under it: then every later leader has a majority in common wi
 import asyncio
 from collections.abc import Mapping
 
-from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns, wall_ms
+from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.immutable import immutable
 from leader.base.plurals import format_server_share
 from leader.base.sanitize import name_argument

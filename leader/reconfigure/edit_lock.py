@@ -11,12 +11,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import sleep
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 from leader.base.files import LOCK_MODE, open_regular_file
 from leader.errors import Refused
 from leader.setup.files import TEMPORARY_SUFFIX
 
-LOCK_TIMEOUT_MS = 60_000
+LOCK_TIMEOUT_MS = MINUTE_MS
 LOCK_POLL_INTERVAL_S = 0.1
 
 

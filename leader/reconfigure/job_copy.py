@@ -7,7 +7,8 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.redis_calls import call_jobs, read_run_digests
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import JOBS_PER_REQUEST

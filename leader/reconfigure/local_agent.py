@@ -7,8 +7,8 @@ from http import HTTPStatus
 from pathlib import Path
 
 from leader.api.transport import OK, parse_json_object, send_request, unreachable_error
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.base.durations import format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_NS, format_duration
 from leader.base.paths import client_socket
 from leader.config.model import Config
 from leader.election.rules.calls import QuorumCompatibilityKey
@@ -18,7 +18,7 @@ from leader.server.peers import read_peer_credentials
 
 TIMEOUT_S = 15
 """Covers a reload, during which requests wait for the new process."""
-RELOAD_TIMEOUT_MS = 60_000
+RELOAD_TIMEOUT_MS = MINUTE_MS
 """A reload waits for cron jobs that are due, and for the hooks of an election that is removed."""
 RELOAD_TIMEOUT_LEASES = 6
 """Added to that timeout: a leader that becomes an observer waits for a successor, then hands over."""

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.base.capacity import MAX_SHARED_RECORDS
+from leader.base.durations import MINUTE_NS
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
@@ -31,7 +32,7 @@ SECTION_START = SharedRecord.create("section/start", 0, "null", pinned=False)
 MIN_COMPACTION_BYTES = 262_144
 WRITE_DELAY_S = 0.5
 RETRY_DELAY_S = 5.0
-DAMAGE_REPORT_NS = 60 * clock.MINUTE_NS
+DAMAGE_REPORT_NS = 60 * MINUTE_NS
 """How long a damaged file is reported. It is replaced at once, but records may have been lost."""
 
 

@@ -19,6 +19,7 @@ from weakref import WeakKeyDictionary
 
 from leader.base import clock
 from leader.base.capacity import MAX_SHARED_RECORDS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.logs import log
 from leader.base.scheduling import wait_for_event
 from leader.election.rules.quorum import JointQuorum
@@ -41,7 +42,7 @@ MAX_QUEUED_READS = MAX_SHARED_RECORDS
 """Bounds memory use if a server publishes without end."""
 STARTUP_LOAD_CPU_S = 0.2
 """The CPU time for loading before the agent serves requests. Unlike a timeout, it ignores the system load."""
-LOAD_SLICE_NS = 2 * clock.MILLISECOND_NS
+LOAD_SLICE_NS = 2 * MILLISECOND_NS
 """How long the rest of the loading may occupy the event loop at a time."""
 MAX_FIRST_SYNC_ATTEMPTS = 3
 WRITE_TIMEOUT_S = 2.0
@@ -256,7 +257,7 @@ class SharedRecordStore:
                 replica.enqueue("write", record)
 
     async def _replicate(self, replica: ServerReplicationState) -> None:
-        timeout_s = self._timeout_ns / clock.SECOND_NS
+        timeout_s = self._timeout_ns / SECOND_NS
         backoff = Backoff(2 * timeout_s, 20 * timeout_s)
         while True:
             try:
@@ -303,7 +304,7 @@ class SharedRecordStore:
             # The backoff is for a server that votes but fails the sync, not for one that was down.
             backoff.reset()
             was_down = True
-            await asyncio.sleep(2 * self._timeout_ns / clock.SECOND_NS)
+            await asyncio.sleep(2 * self._timeout_ns / SECOND_NS)
         replica.on_retry(was_down=was_down)
 
     async def _catch_up(self, replica: ServerReplicationState) -> None:

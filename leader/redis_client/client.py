@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 from redis.exceptions import RedisError, ResponseError
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.immutable import immutable
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.connector import RedisConnector
@@ -36,9 +37,9 @@ from leader.redis_client.script import LuaScript
 _Outcome = TypeVar("_Outcome")
 Exchange = Callable[[RedisConnection], Awaitable[_Outcome]]
 
-REQUEST_TIMEOUT_NS = 2 * clock.SECOND_NS
+REQUEST_TIMEOUT_NS = 2 * SECOND_NS
 """The request timeout of commands that run without an agent."""
-PING_TIMEOUT_NS = clock.SECOND_NS // 2
+PING_TIMEOUT_NS = SECOND_NS // 2
 """How long an idle connection may take to answer, beyond two round trips. An operator waits for this."""
 RECENT_ROUND_TRIPS = 30
 """About ten leases of heartbeats: longer than the congestion after a restart, yet a new route is learned."""
@@ -118,7 +119,7 @@ class RedisServerClient:
             RedisRequestError: the server does not respond, or refuses the login.
         """
         connector = self._connector
-        connector.connect_timeout_s = timeout_ns / clock.SECOND_NS
+        connector.connect_timeout_s = timeout_ns / SECOND_NS
         try:
             await connector.connection()
         except (TimeoutError, ValueError, RedisError) as error:
@@ -208,7 +209,7 @@ class RedisServerClient:
         sample = self._clock
         if sample is None:
             return 0
-        age_ms = (clock.now_ns() - sample.sent_at_ns) // clock.MILLISECOND_NS
+        age_ms = (clock.now_ns() - sample.sent_at_ns) // MILLISECOND_NS
         return sample.wall_ms + age_ms if age_ms <= sample.max_age_ms else 0
 
     async def subscribe(
@@ -240,7 +241,7 @@ class RedisServerClient:
     ) -> _Outcome:
         """Call `exchange` with the connector's connection, and explain any failure."""
         try:
-            async with asyncio.timeout(timeout_ns / clock.SECOND_NS):
+            async with asyncio.timeout(timeout_ns / SECOND_NS):
                 return await exchange(await connector.connection())
         except TimeoutError as error:
             # If connecting takes longer than a request, no request would ever see why it fails.
@@ -254,7 +255,7 @@ class RedisServerClient:
     def _explain(self, error: Exception, phase: str, timeout_ns: int) -> RedisRequestError:
         context = self.error_context
         if isinstance(error, TimeoutError):
-            return RedisNoReplyError(explain_timeout(context, phase, timeout_ns // clock.MILLISECOND_NS))
+            return RedisNoReplyError(explain_timeout(context, phase, timeout_ns // MILLISECOND_NS))
         if isinstance(error, ResponseError):
             return RedisRefusalError(explain_error_reply(context, str(error)))
         if isinstance(error, RedisError):

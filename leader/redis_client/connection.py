@@ -30,6 +30,7 @@ from redis.backoff import NoBackoff
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.resolver import CachingDnsResolver
 from leader.redis_client.tls_contexts import get_tls_context
@@ -40,7 +41,7 @@ MAX_REPLY_BYTES = 5_242_880
 MAX_MESSAGE_BYTES = 65_536
 """Limit for one Pub/Sub message. A record or a run takes less than 1,000 bytes."""
 
-MAX_UNCHECKED_IDLE_NS = 5 * clock.SECOND_NS
+MAX_UNCHECKED_IDLE_NS = 5 * SECOND_NS
 """Far below the usual idle timeouts of firewalls and proxies."""
 
 _MAX_STEP_TIMEOUT_S = 0.5
@@ -257,7 +258,7 @@ class RedisConnection(Connection):
         if self._pending or clock.now_ns() - self._stream.received_at < MAX_UNCHECKED_IDLE_NS:
             return
         try:
-            async with asyncio.timeout(timeout_ns / clock.SECOND_NS):
+            async with asyncio.timeout(timeout_ns / SECOND_NS):
                 await self.execute_pipeline(("PING",))  # an error reply is an answer too
         except (TimeoutError, RedisError):
             self.abort()

@@ -14,6 +14,7 @@ from random import SystemRandom
 from redis.exceptions import RedisError, ResponseError
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.sanitize import printable
 from leader.redis_client.backoff import Backoff
 from leader.redis_client.connection import MAX_REPLY_BYTES, RedisConnection
@@ -49,7 +50,7 @@ class RedisConnector:
         """The server's product name and version."""
         self.unreported_error: RedisError | None = None
         """The failure of the last attempt, if no request was waiting for it."""
-        self.connect_timeout_s = CONNECT_TIMEOUTS * timeout_ns / clock.SECOND_NS
+        self.connect_timeout_s = CONNECT_TIMEOUTS * timeout_ns / SECOND_NS
         self.silence_listeners: list[Callable[[], None]] = []
         """Callbacks for when the connection is given up as dead."""
         self._endpoint = endpoint
@@ -64,7 +65,7 @@ class RedisConnector:
         self._opening: RedisConnection | None = None
         """The connection of the latest attempt."""
         self._attempt: asyncio.Task[RedisConnection | Exception] | None = None
-        self._backoff = Backoff(timeout_ns / clock.SECOND_NS, self.connect_timeout_s / 2, SystemRandom())
+        self._backoff = Backoff(timeout_ns / SECOND_NS, self.connect_timeout_s / 2, SystemRandom())
         self._retry_at = 0
         self._turn_ns = self._offset_ns = 0
         """The length of a turn, and this agent's random place within it."""
@@ -87,7 +88,7 @@ class RedisConnector:
 
     def new_connection(self, max_bytes: int = MAX_REPLY_BYTES) -> RedisConnection:
         """Return an unopened connection to the server."""
-        return RedisConnection(self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS, max_bytes)
+        return RedisConnection(self._endpoint, self._resolver, self._timeout_ns / SECOND_NS, max_bytes)
 
     async def connection(self) -> RedisConnection:
         """Return the open connection, after connecting if necessary. Cancellation does not stop connecting.
@@ -166,7 +167,7 @@ class RedisConnector:
         except TimeoutError as error:
             # Only a server that was reached can be overloaded. Any other must be used as soon as it is back.
             if connection.phase in {"handshaking", "answering"}:
-                self._retry_at = clock.now_ns() + int(self._backoff.next_delay_s() * clock.SECOND_NS)
+                self._retry_at = clock.now_ns() + int(self._backoff.next_delay_s() * SECOND_NS)
             self.unreported_error = connection.failure_behind_timeout()
             return self.unreported_error or error
         except RedisError as error:
@@ -210,7 +211,7 @@ class RedisConnector:
 
 async def _sleep_until(moment_ns: int) -> None:
     if (delay_ns := moment_ns - clock.now_ns()) > 0:
-        await asyncio.sleep(delay_ns / clock.SECOND_NS)
+        await asyncio.sleep(delay_ns / SECOND_NS)
 
 
 def _server_name(info: str) -> str:

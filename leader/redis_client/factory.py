@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from leader.config.model import Config, QuorumConfig, RedisServerConfig
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.endpoint import RedisCredentials

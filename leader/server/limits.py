@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.server.peers import peer_uid
 
@@ -126,7 +127,7 @@ class FairRequestScheduler:
     """
 
     def __init__(self, turn_ms: float) -> None:
-        self._turn_ns = int(turn_ms * clock.MILLISECOND_NS)
+        self._turn_ns = int(turn_ms * MILLISECOND_NS)
         self._until_ns: int | None = None
         self._waiting: dict[ClientId, deque[Callable[[], None]]] = {}
 

@@ -10,6 +10,7 @@ import socket
 from collections.abc import Callable
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import EventListener
 from leader.server.connection import HttpConnection
 from leader.server.http import HttpRequest, HttpResponse, Unsubscribe
@@ -249,7 +250,7 @@ class HttpListener:
         """Accept pending connections for a limited time, so that other work can run."""
         # This budget is separate. A flood uses up that of the requests, and a new client would then wait one
         # iteration for each connection ahead of it in the backlog.
-        until_ns = clock.now_ns() + self.limits.turn_ms * clock.MILLISECOND_NS
+        until_ns = clock.now_ns() + self.limits.turn_ms * MILLISECOND_NS
         while True:
             if self._full and not self._evict_idle():
                 self._pause_for(self.limits.evictable_ms / 1000)

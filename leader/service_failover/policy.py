@@ -28,9 +28,10 @@ Leadership still cannot cycle:
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field, replace
 
+from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.immutable import immutable
 from leader.election.rules.drains import DrainPhase
-from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.election.rules.events import CandidateNode, Instant
 from leader.election.rules.handover_policy import HandoverProposal
 from leader.election.rules.successors import best_candidate, is_live
 from leader.model.services import (
@@ -41,14 +42,13 @@ from leader.model.services import (
     ServiceState,
 )
 
-MINUTE_NS = 60_000 * NS_PER_MS
-MIN_WAITING_NS = 30_000 * NS_PER_MS
+MIN_WAITING_NS = 30_000 * MILLISECOND_NS
 ABSENCE_NS = MINUTE_NS
 """Outlasts a restart of the service's unit."""
 ROLLOUT_NS = 10 * MINUTE_NS
 """The absence of a service that only a few other nodes have had. A rollout must not pull the leadership."""
 REPORT_DELAY_NS = MINUTE_NS
-MIN_TERM_NS = 5000 * NS_PER_MS
+MIN_TERM_NS = 5000 * MILLISECOND_NS
 """Time for the news that an operator has chosen this leader."""
 RETRY_SUCCESSOR_NS = 10 * MINUTE_NS
 MAX_FAILING_NODES = 3
@@ -234,7 +234,7 @@ class ServiceHandoverPolicy:
         if name not in self._stuck:
             return report
         stuck_at, failed_ms = self._stuck[name]
-        if report.is_ready_to_start and now - stuck_at < FAILING_MARK_MS * NS_PER_MS:
+        if report.is_ready_to_start and now - stuck_at < FAILING_MARK_MS * MILLISECOND_NS:
             return ServiceReport(self._election, name, ServiceState.FAILING, failed_ms=failed_ms)
         del self._stuck[name]
         return report

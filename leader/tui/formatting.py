@@ -2,8 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from leader.base.clock import SECOND_MS
-from leader.base.durations import format_duration
+from leader.base.durations import HOUR_MS, MINUTE_MS, SECOND_MS, format_duration
 from leader.base.sanitize import printable
 from leader.base.snapshot import ElectionView
 from leader.problems.model import list_names
@@ -11,7 +10,7 @@ from leader.tui.table import EMPTY_VALUE, StyledText
 
 TENTHS_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS
-HOURS_FROM_MS = 48 * 3600 * SECOND_MS
+HOURS_FROM_MS = 48 * HOUR_MS
 
 NO_MAJORITY_CONSEQUENCE = ", so no job can start here"
 ROLE_STYLES = {"holder": "bold green", "observer": "dim"}
@@ -27,9 +26,9 @@ def short_duration(milliseconds: int | None) -> str:
         return f"{milliseconds // 100 / 10:.1f}s"
     unit_ms = SECOND_MS
     if milliseconds >= HOURS_FROM_MS:
-        unit_ms = 3600 * SECOND_MS
+        unit_ms = HOUR_MS
     elif milliseconds >= MINUTES_FROM_MS:
-        unit_ms = 60 * SECOND_MS
+        unit_ms = MINUTE_MS
     return format_duration(milliseconds // unit_ms * unit_ms)
 
 

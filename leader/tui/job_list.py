@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import NamedTuple
 
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.base.snapshot import JobView
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import (

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 
 from leader.base.clock import utc_iso
+from leader.base.durations import DAY_MS
 from leader.model.job_status import JobDayView, JobTrend
 from leader.model.runs import MAX_STORED_RUNS
-from leader.model.schedule import DAY_MS
 from leader.tui.formatting import short_duration
 from leader.tui.table import StyledText
 

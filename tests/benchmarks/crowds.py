@@ -11,7 +11,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.election.rules.successors import rank_key
 from tests.benchmarks.crowd import AgentHostOptions
 from tests.support.processes import running

@@ -23,7 +23,7 @@ from tests.support.polling import until
 from tests.support.stubborn_job import StubbornJob
 
 INSTANCES = 3
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 
 
 def lease_deadline_ns(node: Node) -> int:
@@ -33,7 +33,7 @@ def lease_deadline_ns(node: Node) -> int:
         answer = node.client.leadership()
     except AgentUnreachable:
         return 0
-    return asked_ns + answer.remaining_ms * NS_PER_MS if answer.leader else 0
+    return asked_ns + answer.remaining_ms * MILLISECOND_NS if answer.leader else 0
 
 
 def measure(cluster: Cluster, quorum: LocalRedisServers) -> float:
@@ -60,7 +60,7 @@ def measure(cluster: Cluster, quorum: LocalRedisServers) -> float:
             quorum.resume(index)
         run.wait()
     assert deadline_ns, "the lease was lost before the servers hung, so there is no deadline to compare"
-    return (deadline_ns - gone_ns) / NS_PER_MS
+    return (deadline_ns - gone_ns) / MILLISECOND_NS
 
 
 def main() -> int:

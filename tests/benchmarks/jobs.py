@@ -13,7 +13,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.status import COMMAND, on_terminal, piped
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory

@@ -26,7 +26,7 @@ from tests.benchmarks.nodes import Cluster, Node
 from tests.benchmarks.own import own_cluster
 
 INSTANCES, NODES, LEASE_S = 5, 3, 10
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 START_CASE, FOLLOWER_EXIT_CASE = (
     "a job starts later than alone (median)",
     "another node leaves after the claim (median)",
@@ -61,7 +61,7 @@ def started_after_ms(command: list[str], node: Node) -> float:
     """Return the start latency in milliseconds of a job that prints the current time."""
     began_ns = now_ns()
     done = subprocess.run(command, env=environment(node), capture_output=True, text=True, check=True)
-    return (int(done.stdout) - began_ns) / NS_PER_MS
+    return (int(done.stdout) - began_ns) / MILLISECOND_NS
 
 
 def measure_starts(leader: Node, count: int) -> None:
@@ -124,7 +124,7 @@ def measure_follower_exits(leader: Node, other: Node, count: int) -> None:
         claimer = once(leader, job, "true")
         claimed_ns = claims.moment_ns(job)
         assert waiter.wait() == 0
-        late.append((now_ns() - claimed_ns) / NS_PER_MS)
+        late.append((now_ns() - claimed_ns) / MILLISECOND_NS)
         claimer.communicate()
     print(
         f"another node leaves: {count} times, {statistics.median(late):.1f} ms after the claim (median), "

@@ -20,7 +20,8 @@ from secrets import token_hex
 
 import psutil
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from tests.benchmarks.goals import check_max, exit_code
 from tests.e2e.installed import install
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory

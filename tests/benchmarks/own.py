@@ -16,7 +16,7 @@ from tests.benchmarks.nodes import THIS_CHECKOUT, Cluster, Node
 from tests.benchmarks.precedence import realtime_priority
 from tests.support.agents import quorum_of
 
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 TIMEOUT_S = 30.0
 
 
@@ -59,7 +59,7 @@ def measure_failover_ms(cluster: Cluster, number: signal.Signals, settling_s: fl
             began = now_ns()
             os.kill(leader.pid, number)
             successor = next_leader(cluster)
-            took_ms = (now_ns() - began) / NS_PER_MS
+            took_ms = (now_ns() - began) / MILLISECOND_NS
         if successor:
             wait_until_leader(successor)
         cluster.forget(leader.name)

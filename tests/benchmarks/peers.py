@@ -16,7 +16,7 @@ from leader.base.clock import now_ns
 from tests.benchmarks.precedence import realtime_priority
 
 TIMEOUT_S = 60.0
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 
 
 class Report(NamedTuple):
@@ -74,7 +74,7 @@ class Peers:
             os.kill(leader.pid, number)
             self._forget(leader)
             self._leader()
-            took_ms = (now_ns() - began) / NS_PER_MS
+            took_ms = (now_ns() - began) / MILLISECOND_NS
         leader.communicate(timeout=TIMEOUT_S)
         self._start()
         return took_ms

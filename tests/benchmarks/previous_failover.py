@@ -18,7 +18,8 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager
 from statistics import fmean, median, quantiles
 
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.faults import subscribe
 from tests.benchmarks.nodes import POLL_S, Cluster

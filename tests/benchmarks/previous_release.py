@@ -20,7 +20,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.model.runs import MAX_STORED_RUNS
 from tests.benchmarks.meter import cpu_ns
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row

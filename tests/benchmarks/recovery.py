@@ -21,7 +21,8 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from tests.benchmarks import etcd
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import started

@@ -12,7 +12,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.jobs.restart_policy import STABLE_NS
 from leader.model.services import MAX_SERVICES
 from tests.benchmarks.meter import measure_usage

@@ -20,7 +20,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.process_group import KillOnExitProcessGroup
 from leader.jobs.restart_policy import STABLE_NS
 from tests.benchmarks import etcd, surroundings

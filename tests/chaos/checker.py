@@ -11,7 +11,7 @@ from itertools import accumulate
 
 from tests.chaos.history import (
     CHANGED,
-    NS_PER_MS,
+    MILLISECOND_NS,
     NS_PER_S,
     SET_CLOCK,
     FaultInterval,
@@ -24,7 +24,7 @@ from tests.chaos.history import (
 )
 from tests.chaos.service_checker import one_daemon_runs_at_most, the_service_recovers
 
-MAX_NOTIFICATION_DELAY_NS = 50 * NS_PER_MS
+MAX_NOTIFICATION_DELAY_NS = 50 * MILLISECOND_NS
 """Max delay between a release and the receipt of its notification."""
 ANSWER_WITHIN_S = 15.0
 """Max time from the last fault until every agent responds, including Python's startup after a restart."""
@@ -98,7 +98,7 @@ def terms_grow(history: History) -> Iterator[Violation]:
 def leases_are_apart(history: History) -> Iterator[Violation]:
     """Check that two terms overlap only if the lower was released before the higher was observed."""
     for low, high, at in unreleased_overlaps(history):
-        shared_ms = (min(low.end, high.end) - at) / NS_PER_MS
+        shared_ms = (min(low.end, high.end) - at) / MILLISECOND_NS
         both = f"{low.asked} ({low.term}) and {high.asked} ({high.term})"
         yield Violation(at, "expiry", f"{both} led for {shared_ms:.1f} ms")
 
@@ -218,7 +218,7 @@ def the_cluster_recovers(history: History) -> Iterator[Violation]:
             what = f"an agent did not answer for {silent_ns / NS_PER_S:.1f} s"
             yield Violation(period.begin, "recovery", what)
         leaderless_ns = recovery_ns(history, period)
-        if leaderless_ns > AGREE_WITHIN_LEASES * history.lease_ms * NS_PER_MS:
+        if leaderless_ns > AGREE_WITHIN_LEASES * history.lease_ms * MILLISECOND_NS:
             what = f"the nodes did not agree on a leader for {leaderless_ns / NS_PER_S:.1f} s"
             yield Violation(period.begin, "recovery", what)
         elif period.agreed is None:
@@ -264,7 +264,7 @@ def max_restore_ns(history: History, period: RecoveryPeriod) -> float:
     previous_end = max((other.end for other in history.recoveries if other.end <= period.begin), default=0)
     kinds = {fault.kind for fault in history.faults if previous_end <= fault.begin <= period.begin}
     sync_ns = SYNC_INTERVAL_NS if kinds & SILENT_LOSSES else 0
-    return RESTORE_WITHIN_LEASES * history.lease_ms * NS_PER_MS + sync_ns
+    return RESTORE_WITHIN_LEASES * history.lease_ms * MILLISECOND_NS + sync_ns
 
 
 def overloaded_ns(history: History, begin: int, end: int) -> int:

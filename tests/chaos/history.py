@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 NS_PER_S = 1_000_000_000
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 CHANGED = "quorum changed"
 """The operator's action on one node. It is not a fault, but it restarts the agent."""
 SET_CLOCK = "agent's clock set"
@@ -43,7 +43,7 @@ class ProbeResponse:
     @property
     def end(self) -> int:
         """Return the lease's expiry time, counted from when the request was sent."""
-        return self.sent + self.remaining_ms * NS_PER_MS
+        return self.sent + self.remaining_ms * MILLISECOND_NS
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from leader.base.clock import now_ns
 from leader.base.process_group import KillOnExitProcessGroup
 from tests.chaos.checker import SYNC_INTERVAL_NS
 from tests.chaos.clocks import compiled_shim
-from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod, ServiceRecovery
+from tests.chaos.history import MILLISECOND_NS, NS_PER_S, RecoveryPeriod, ServiceRecovery
 from tests.chaos.load import OverloadMonitor
 from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
@@ -179,7 +179,7 @@ class Lab:
         """
         self.look_for_crashes()
         begin, answered = now_ns(), None
-        agreement = LeaderAgreementTracker(self.agreed, self.shape.lease_ms * NS_PER_MS)
+        agreement = LeaderAgreementTracker(self.agreed, self.shape.lease_ms * MILLISECOND_NS)
         try:
             self._wait_for(self._all_answer, "all agents answer")
             answered = now_ns()

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from leader.base.clock import now_ns
-from tests.chaos.history import NS_PER_MS, NS_PER_S, Overload
+from tests.chaos.history import MILLISECOND_NS, NS_PER_S, Overload
 
 SAMPLE_INTERVAL_S = 0.1
 
@@ -23,7 +23,7 @@ class OverloadMonitor:
         """Monitor the processes that `pids` returns."""
         self.overloads: list[Overload] = []
         self._pids = pids
-        self._most_ns = lease_ms * NS_PER_MS // 20
+        self._most_ns = lease_ms * MILLISECOND_NS // 20
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._turn)
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from tests.chaos.checker import counts, unreleased_overlaps
-from tests.chaos.history import NS_PER_MS, History
+from tests.chaos.history import MILLISECOND_NS, History
 from tests.chaos.kinds import FaultKind, ServerEffect, TargetType
 
 NONE = "none of these"
@@ -56,7 +56,7 @@ class OverlapStats:
 
 def overlaps_in(history: History) -> Iterator[frozenset[str]]:
     """Yield the fault kinds active at or shortly before each overlap between two nodes."""
-    lease_ns = history.lease_ms * NS_PER_MS
+    lease_ns = history.lease_ms * MILLISECOND_NS
     for low, high, at in unreleased_overlaps(history):
         if low.asked != high.asked:
             near = (fault.kind for fault in history.faults if fault.begin <= at <= fault.end + lease_ns)

@@ -31,8 +31,8 @@ from redis.retry import Retry
 from leader.base.clock import now_ns
 
 KEY = "leader"
-NS_PER_S, NS_PER_MS, MS_PER_S = 1_000_000_000, 1_000_000, 1000
-DRIFT_SHARE, DRIFT_NS = 0.01, 2 * NS_PER_MS
+NS_PER_S, MILLISECOND_NS, MS_PER_S = 1_000_000_000, 1_000_000, 1000
+DRIFT_SHARE, DRIFT_NS = 0.01, 2 * MILLISECOND_NS
 """The drift margin that pottery subtracts from the lease on acquisition."""
 EXTENSIONS_PER_LEASE, CHECKS_PER_LEASE, TIMEOUTS_PER_LEASE = 3, 10, 10
 RETRY_S = 0.2
@@ -52,7 +52,7 @@ class RedlockContender:
 
     def __init__(self, urls: Iterable[str], lease_ms: int, releases: Path) -> None:
         self._lease_s = lease_ms / MS_PER_S
-        self._lease_ns = lease_ms * NS_PER_MS
+        self._lease_ns = lease_ms * MILLISECOND_NS
         self._masters = {client(url, self._lease_s / TIMEOUTS_PER_LEASE) for url in urls}
         self._releases = releases
         self._held: LockLease | None = None
@@ -63,7 +63,7 @@ class RedlockContender:
     def leadership(self) -> tuple[int, int]:
         """Return the leadership's ID and remaining milliseconds, or zeros if the lock is not held."""
         held = self._held
-        remaining_ms = (held.until - now_ns()) // NS_PER_MS if held else 0
+        remaining_ms = (held.until - now_ns()) // MILLISECOND_NS if held else 0
         return (held.since, remaining_ms) if held and remaining_ms > 0 else (0, 0)
 
     def let_go(self) -> None:

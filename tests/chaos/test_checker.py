@@ -10,7 +10,7 @@ import pytest
 from tests.chaos.checker import ALERT_WITHIN_NS, RULES, check, promised
 from tests.chaos.history import (
     DAEMON_CRASHED,
-    NS_PER_MS,
+    MILLISECOND_NS,
     NS_PER_S,
     SET_CLOCK,
     AlertMessage,
@@ -39,7 +39,7 @@ INDEPENDENT = (
 )
 LEASE_MS = 1000
 VALIDITY_MS = 900
-A_TICK = Tick(0, "job", 5_000 * NS_PER_MS, 8_000 * NS_PER_MS)
+A_TICK = Tick(0, "job", 5_000 * MILLISECOND_NS, 8_000 * MILLISECOND_NS)
 LATER_TICK = Tick(1, "other", 100 * NS_PER_S, 8 * NS_PER_S)
 """No probe has found a leader around it, so it need not start."""
 DAEMON_CRASH = FaultInterval(DAEMON_CRASHED, 89 * NS_PER_S, 90 * NS_PER_S, ("service:c",))
@@ -50,7 +50,7 @@ def yes(
     node: str, term: int, sent_ms: float, remaining_ms: int = VALIDITY_MS, took_ms: float = 1.0
 ) -> ProbeResponse:
     """Build a response in which a node reports that it leads."""
-    sent, received = int(sent_ms * NS_PER_MS), int((sent_ms + took_ms) * NS_PER_MS)
+    sent, received = int(sent_ms * MILLISECOND_NS), int((sent_ms + took_ms) * MILLISECOND_NS)
     return ProbeResponse(node, sent, received, 200, term, node, remaining_ms)
 
 
@@ -61,21 +61,21 @@ def no(node: str, sent_ms: float) -> ProbeResponse:
 
 def released(term: int, at_ms: float) -> Release:
     """Build a server's notification that a lease was released."""
-    return Release(term, int(at_ms * NS_PER_MS))
+    return Release(term, int(at_ms * MILLISECOND_NS))
 
 
 def fault_interval(
     kind: str, begin_ms: int, end_ms: int, *touches: str, forgets: tuple[int, ...] = ()
 ) -> FaultInterval:
     """Build a fault interval."""
-    return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS, touches, forgets)
+    return FaultInterval(kind, begin_ms * MILLISECOND_NS, end_ms * MILLISECOND_NS, touches, forgets)
 
 
 def recovery(begin_ms: int, answered_ms: int | None, agreed_ms: int | None) -> RecoveryPeriod:
     """Build a fault-free period in which the lab waited up to a minute for a leader. No record was lost."""
-    answered, agreed = (None if ms is None else ms * NS_PER_MS for ms in (answered_ms, agreed_ms))
+    answered, agreed = (None if ms is None else ms * MILLISECOND_NS for ms in (answered_ms, agreed_ms))
     return RecoveryPeriod(
-        begin_ms * NS_PER_MS, answered, agreed, begin_ms * NS_PER_MS + 60 * NS_PER_S, agreed
+        begin_ms * MILLISECOND_NS, answered, agreed, begin_ms * MILLISECOND_NS + 60 * NS_PER_S, agreed
     )
 
 
@@ -84,7 +84,7 @@ def with_records_back(after_ms: int | None, kind: str = "server flushed") -> Cal
 
     def change(history: History) -> None:
         (period,) = history.recoveries
-        restored = None if after_ms is None else period.agreed + after_ms * NS_PER_MS
+        restored = None if after_ms is None else period.agreed + after_ms * MILLISECOND_NS
         history.recoveries = [replace(period, restored=restored)]
         history.faults.append(fault_interval(kind, 100, 200, "server:0"))
 
@@ -95,7 +95,7 @@ def with_late_records_after_an_earlier_eviction(history: History) -> None:
     """Delay the records, with a recovery period between the eviction and the last fault."""
     with_records_back(3001, "server evicting")(history)
     history.answers += [no("b", 300), no("c", 300), yes("a", 1, 300)]
-    history.recoveries.insert(0, replace(recovery(200, 200, 200), end=400 * NS_PER_MS))
+    history.recoveries.insert(0, replace(recovery(200, 200, 200), end=400 * MILLISECOND_NS))
 
 
 def with_recovery(one: RecoveryPeriod, overload: Overload) -> Callable[[History], None]:
@@ -123,7 +123,9 @@ def with_daemon_after(delay_ms: int, *faults: FaultInterval, is_running: bool = 
 
     def change(history: History) -> None:
         begin = 100 * NS_PER_S
-        history.service_recoveries.append(ServiceRecovery(begin, begin + delay_ms * NS_PER_MS, is_running))
+        history.service_recoveries.append(
+            ServiceRecovery(begin, begin + delay_ms * MILLISECOND_NS, is_running)
+        )
         history.faults += faults
 
     return change

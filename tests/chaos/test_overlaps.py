@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.chaos.history import NS_PER_MS, FaultInterval, History, ProbeResponse, Release
+from tests.chaos.history import MILLISECOND_NS, FaultInterval, History, ProbeResponse, Release
 from tests.chaos.kinds import ServerEffect
 from tests.chaos.nemesis import kinds_for
 from tests.chaos.overlaps import FORGETS, GROUPS, NONE, OverlapStats, group_of, overlaps_in, row, table
@@ -19,13 +19,13 @@ KINDS = {
 
 def yes(node: str, number: int, sent_ms: int, remaining_ms: int = 900) -> ProbeResponse:
     """Build a response in which a node reports that it leads."""
-    sent = sent_ms * NS_PER_MS
-    return ProbeResponse(node, sent, sent + NS_PER_MS, 200, number, node, remaining_ms)
+    sent = sent_ms * MILLISECOND_NS
+    return ProbeResponse(node, sent, sent + MILLISECOND_NS, 200, number, node, remaining_ms)
 
 
 def fault_interval(kind: str, begin_ms: int, end_ms: int) -> FaultInterval:
     """Build a fault interval."""
-    return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS)
+    return FaultInterval(kind, begin_ms * MILLISECOND_NS, end_ms * MILLISECOND_NS)
 
 
 def history_with_overlap(*faults: FaultInterval) -> History:
@@ -42,7 +42,7 @@ def test_long_overlap_is_counted_once() -> None:
 def test_consecutive_leaderships_are_not_an_overlap() -> None:
     """This covers a successor after expiry, one after a release, and a node that succeeds itself."""
     after = History(3, 1000, [yes("a", 1, 0), yes("b", 2, 950)])
-    released = History(3, 1000, [yes("a", 1, 0), yes("b", 2, 500)], [Release(1, 480 * NS_PER_MS)])
+    released = History(3, 1000, [yes("a", 1, 0), yes("b", 2, 500)], [Release(1, 480 * MILLISECOND_NS)])
     itself = History(3, 1000, [yes("a", 1, 0), yes("a", 2, 500)])
     assert [list(overlaps_in(history)) for history in (after, released, itself)] == [[], [], []]
 

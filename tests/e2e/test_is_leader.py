@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.e2e.asking import IsLeaderRunner, is_one_line_error
 from tests.unit.api.fakes import process
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.e2e.asking import IsLeaderRunner, fixed_response_server, is_one_line_error, wait_until_polling
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.unit.api.fakes import InitiallyExpiredSource, process, thread

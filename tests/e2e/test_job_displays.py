@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from leader.api.transport import send_request
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from tests.e2e.released import install_release
 from tests.e2e.terminal import on_terminal
 from tests.e2e.test_top import top_of

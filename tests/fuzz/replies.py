@@ -4,6 +4,7 @@ import json
 from random import Random
 from typing import Any
 
+from leader.base.durations import DAY_MS
 from leader.base.sanitize import is_valid_name
 from leader.base.validators import require_strings
 from leader.claims import wire as jobs_wire
@@ -11,7 +12,6 @@ from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.election import wire
 from leader.election.rules.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
 from leader.membership.reader import read_index
-from leader.model.schedule import DAY_MS
 
 CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]
 TICKS = [JobRunsRedisRequest("report", ReadRuns())]

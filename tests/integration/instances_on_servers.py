@@ -34,8 +34,8 @@ from tests.support.polling import until
 from tests.support.ports import reserve_ports
 from tests.support.servers import server_program
 
-NS_PER_MS = 1_000_000
-TIMEOUT_NS = 5_000 * NS_PER_MS
+MILLISECOND_NS = 1_000_000
+TIMEOUT_NS = 5_000 * MILLISECOND_NS
 CONFIGURATION = QuorumCompatibilityKey(1, "f" * 16, 10_000)
 
 

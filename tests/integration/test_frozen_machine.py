@@ -4,7 +4,8 @@ import signal
 from contextlib import closing
 
 from leader.api.guard import HandoverGuardConnection
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from tests.integration.long_leases import seeded_quorum
 from tests.support.agents import Cluster, Settings, short_directory, term_of
 from tests.support.polling import until

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import Cluster, Node, ProcessResult, Settings
 from tests.support.lone import standalone_node

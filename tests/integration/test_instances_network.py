@@ -30,7 +30,7 @@ from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisR
 from tests.faults.proxy import Proxy
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    NS_PER_MS,
+    MILLISECOND_NS,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
@@ -48,11 +48,11 @@ MAX_OVERRUN_MS = 1000
 async def no_reply_problem(client: LeaseTestClient, *, times_out: bool = True) -> RedisProblem:
     """Send a request that must fail in time without a reply, and return the problem."""
     # On a loaded machine, a short timeout could expire before the expected error arrives.
-    timeout_ns = TIMEOUT_MS * NS_PER_MS if times_out else TIMEOUT_NS
+    timeout_ns = TIMEOUT_MS * MILLISECOND_NS if times_out else TIMEOUT_NS
     began = clock.now_ns()
     with pytest.raises(RedisNoReplyError) as unanswered:
         await client.send(client.call(ObserveLease()), timeout_ns=timeout_ns)
-    assert clock.now_ns() - began < timeout_ns + MAX_OVERRUN_MS * NS_PER_MS
+    assert clock.now_ns() - began < timeout_ns + MAX_OVERRUN_MS * MILLISECOND_NS
     return unanswered.value.problem
 
 
@@ -103,7 +103,7 @@ async def test_timed_out_request_may_execute_later_and_its_reply_is_discarded(
     server.hang(0)
     late = client.call(TakeLease(seen.version, holder(5), CONFIGURATION.lease_ms))
     with pytest.raises(RedisNoReplyError):
-        await client.send(late, timeout_ns=TIMEOUT_MS * NS_PER_MS)
+        await client.send(late, timeout_ns=TIMEOUT_MS * MILLISECOND_NS)
     server.resume(0)
     answer = await client.ask(ObserveLease())
     assert answer.verdict is LeaseVerdict.OBSERVED
@@ -247,7 +247,7 @@ async def test_notifications_are_delayed_until_the_pause_ends(client: LeaseTestC
     received: list[PublishedLeaseRecord] = []
     async with subscribed(client, received):
         seen = await client.ask(ObserveLease())
-        until = clock.now_ns() + 300 * NS_PER_MS
+        until = clock.now_ns() + 300 * MILLISECOND_NS
         client.instance.pause_notices(0.3)
         client.instance.pause_notices(60)  # before any await, during which the first pause could end
         granted = await client.ask(TakeLease(seen.record.version, holder(3), CONFIGURATION.lease_ms))

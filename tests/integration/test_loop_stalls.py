@@ -25,12 +25,12 @@ from leader.agent.runtime_files import AgentDirectories
 from leader.alerts import notification_policy
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.clock import wall_ms
+from leader.base.durations import DAY_MS
 from leader.base.steps import run_at_once
 from leader.catch_up import owed_lines
 from leader.config.load import from_document
 from leader.election.shutdown import ShutdownPlan
 from leader.model.runs import RunState
-from leader.model.schedule import DAY_MS
 from leader.redis_client.factory import make_instances
 from leader.server.binding import bind_socket
 from leader.server.http import json_line

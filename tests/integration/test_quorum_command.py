@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.clock import SECOND_NS, wall_ms
+from leader.base.clock import wall_ms
+from leader.base.durations import SECOND_NS
 from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.config.load import from_document

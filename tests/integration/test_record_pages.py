@@ -3,7 +3,8 @@
 import pytest
 
 from leader.base import clock
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.demo.local_servers import LocalRedisServers
 from leader.records import redis_calls
 from leader.records.model import SharedRecord, SharedRecordRequest

@@ -9,7 +9,8 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.support.constrained_cluster import (
     MAX_DURATION_S,
     ConstrainedCluster,

@@ -10,7 +10,8 @@ import pytest
 
 from leader.api.transport import send_request
 from leader.base.capacity import MAX_JOBS
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.integration.long_leases import seeded_quorum
 from tests.support import full_cluster
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of

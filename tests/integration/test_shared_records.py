@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.agent.subscription import subscribe_to_cluster
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.quorum import JointQuorum
 from leader.records.model import ReplicatedTableSchema, SharedRecord

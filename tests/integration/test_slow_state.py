@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.records.model import STAMP_DIGITS, SharedRecord
 from leader.records.store import LOADING_MESSAGE
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
@@ -57,7 +58,7 @@ def request_claim(node: Node, job: str, wait_ms: int) -> dict[str, object]:
 
 def lease_end_ms(node: Node, term: int) -> int:
     """Return a lower bound for the end of the lease, and check that the node leads in this term."""
-    asked_ms = clock.now_ns() // clock.MILLISECOND_NS
+    asked_ms = clock.now_ns() // MILLISECOND_NS
     status = node.client(10.0).leadership("default")
     assert (status.leader, status.term) == (True, term)
     return asked_ms + status.remaining_ms

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.packaging.bare import ADDRESSES, join, token_of
 from tests.packaging.machine import Machine
 from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machines

@@ -9,6 +9,7 @@ from enum import Enum, auto
 from random import Random
 from typing import TypeVar
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperation,
@@ -27,7 +28,6 @@ from leader.election.rules.calls import (
 )
 from leader.election.rules.elector import Elector, ElectorSettings
 from leader.election.rules.events import (
-    NS_PER_MS,
     ElectorEffect,
     ElectorEvent,
     LeaderJobsEnded,
@@ -138,11 +138,11 @@ class Driver:
     @property
     def now_ms(self) -> float:
         """Return the time since the elector started."""
-        return self.now_ns / NS_PER_MS
+        return self.now_ns / MILLISECOND_NS
 
     def wait(self, duration_ms: float) -> None:
         """Advance time, firing the elector's timers."""
-        end = self.now_ns + round(duration_ms * NS_PER_MS)
+        end = self.now_ns + round(duration_ms * MILLISECOND_NS)
         while self.elector.wake_at <= end:
             assert self.elector.wake_at > self.now_ns, "the elector spins"
             self.now_ns = self.elector.wake_at
@@ -151,7 +151,7 @@ class Driver:
 
     def pause(self, duration_ms: float) -> None:
         """Advance time as if the elector's process were suspended."""
-        self.now_ns += round(duration_ms * NS_PER_MS)
+        self.now_ns += round(duration_ms * MILLISECOND_NS)
 
     def wait_until(self, moment_ms: float) -> None:
         """Advance time to `moment_ms`."""
@@ -276,7 +276,7 @@ class Driver:
     @property
     def remaining_ms(self) -> float:
         """Return the lease's remaining validity."""
-        return self.elector.remaining_ns(self.now_ns) / NS_PER_MS
+        return self.elector.remaining_ns(self.now_ns) / MILLISECOND_NS
 
     # Setup shortcuts.
 

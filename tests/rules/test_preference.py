@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import LeaseHolder, ReleaseLease, TakeLease
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     LeadershipEndCause,
     LeadershipEnded,
@@ -31,10 +31,10 @@ def run_with(node: Driver, duration_ms: float, *others: CandidateNode) -> None:
     """Advance time while the registry shows these other nodes at every heartbeat."""
     end = node.now_ms + duration_ms
     while node.now_ms < end:
-        now = round(node.now_ms * NS_PER_MS)
+        now = round(node.now_ms * MILLISECOND_NS)
         node.handle(NodeRegistryRead(tuple(replace(other, seen_at=now) for other in others)))
         node.wait(min(HEARTBEAT_MS, end - node.now_ms))
-    now = round(node.now_ms * NS_PER_MS)
+    now = round(node.now_ms * MILLISECOND_NS)
     node.handle(NodeRegistryRead(tuple(replace(other, seen_at=now) for other in others)))
 
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.leadership_status import sees_majority
 from leader.election.rules.calls import LeaseRecord, LeaseRecordVersion, LeaseVerdict, TakeLease
-from leader.election.rules.events import NS_PER_MS
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
@@ -175,4 +175,4 @@ def test_reply_overtaken_by_notification_still_shows_that_the_server_is_reachabl
         node.notice(name, held(2))
         node.answer(name, held(1))
     node.wait(LEASE_MS // 4)
-    assert sees_majority(node.elector, int(node.now_ms * NS_PER_MS))
+    assert sees_majority(node.elector, int(node.now_ms * MILLISECOND_NS))

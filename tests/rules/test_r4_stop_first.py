@@ -1,8 +1,8 @@
 """Rule R4, stop first: stop leading, erase the holder from the file, discard the grants, then release."""
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     EligibilityChanged,
     LeaderJobsEnded,
@@ -89,9 +89,9 @@ def test_unsaved_holder_is_released_despite_unwritable_holder_file() -> None:
 
 def publishable_remaining_ms(node: Driver) -> float | None:
     """Return the time until the deadline that may be published to readers who cannot ask again."""
-    tenure, now = node.elector.tenure, round(node.now_ms * NS_PER_MS)
+    tenure, now = node.elector.tenure, round(node.now_ms * MILLISECOND_NS)
     until = tenure.publishable_deadline(now) if tenure is not None else None
-    return None if until is None else (until - now) / NS_PER_MS
+    return None if until is None else (until - now) / MILLISECOND_NS
 
 
 def test_deadline_is_publishable_only_while_leading() -> None:

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import TakeLease
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     LeaseClaimBlockReason,
     LeaseClaimsBlocked,
@@ -176,7 +176,7 @@ def run_with_restarts(quorum: Quorum, leases: int) -> None:
 
 def as_candidate(node: Driver) -> CandidateNode:
     """Return the node's current registry entry."""
-    identity, now = node.elector.settings, round(node.now_ms * NS_PER_MS)
+    identity, now = node.elector.settings, round(node.now_ms * MILLISECOND_NS)
     processes = tuple((name, seen.process) for name, seen in node.elector.election_state.trackers.items())
     return CandidateNode(
         identity.node, identity.priority, node.elector.may_contend(now), True, now, processes

@@ -8,7 +8,7 @@ from functools import partial
 
 import redis
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from tests.e2e.released import Release
 from tests.samples.recording import read_consistent_files, read_responses, record_file, run
 from tests.support.agents import CLUSTER, Settings, quorum_of, short_directory

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import SKIP_STATES
 from leader.model.runs import RunState
@@ -56,7 +56,7 @@ class Crontab:
         """Call `once` for a tick, with a job of 50 ms by default: `once A 1`, `once A 1 for 30 s`."""
         seconds = float(rest[1]) if rest else 0.05
         node = self.world.nodes[name]
-        duration = int(seconds * 1000) * NS_PER_MS
+        duration = int(seconds * 1000) * MILLISECOND_NS
         separator = "-" if node.agent_type is JobHistoryAgent else "/"  # a history stores only valid names
         nonce = f"{name}{separator}{tick}"
         if nonce in self.promises.calls:
@@ -65,7 +65,9 @@ class Crontab:
         once.lost_answers = 1.0
         if once.tick not in self.promises.ticks:  # a tick's first call defines the time that the clocks show
             for other in self.world.nodes.values():
-                other.cron_clock.offset_ms = once.tick * self.schedule.period_ms - once.began // NS_PER_MS
+                other.cron_clock.offset_ms = (
+                    once.tick * self.schedule.period_ms - once.began // MILLISECOND_NS
+                )
         if not self.onces:
             self._keep_sampling()
         self.onces[f"{name}/{tick}"] = once
@@ -84,7 +86,7 @@ class Crontab:
 
     def do_manual(self, name: str, tick: str, _: str, seconds: str, __: str) -> None:
         """Start a manual run at the time of a tick: `manual A 1 for 30 s`."""
-        node, duration = self.world.nodes[name], int(float(seconds) * 1000) * NS_PER_MS
+        node, duration = self.world.nodes[name], int(float(seconds) * 1000) * MILLISECOND_NS
         run = ManualRun(
             node, self.schedule, int(tick), self.promises, duration, f"{MANUAL_NONCE_PREFIX}{name}"
         )

@@ -8,7 +8,8 @@ test compares or, on request, regenerates. The idea comes from etcd-raft's `test
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from leader.election.rules.events import NS_PER_MS, ElectorEffect, PreemptionDeferred
+from leader.base.durations import MILLISECOND_NS
+from leader.election.rules.events import ElectorEffect, PreemptionDeferred
 from tests.scenarios.crontab import Crontab, ScenarioDivergedError
 from tests.simulation import changes
 from tests.simulation.agent import Agent
@@ -23,7 +24,7 @@ from tests.simulation.world import World, configuration
 
 INDENT = "    "
 TIMEOUT_LEASES = 12
-STEADY = NetworkConditions(shortest_ns=NS_PER_MS, longest_ns=NS_PER_MS)
+STEADY = NetworkConditions(shortest_ns=MILLISECOND_NS, longest_ns=MILLISECOND_NS)
 
 
 @dataclass(slots=True)
@@ -385,7 +386,7 @@ class Story(Crontab):
 
 
 def _duration(amount: str, unit: str) -> int:
-    units = {"ms": NS_PER_MS, "s": 1000 * NS_PER_MS}
+    units = {"ms": MILLISECOND_NS, "s": 1000 * MILLISECOND_NS}
     return int(float(amount) * units.get(unit, LEASE_NS))
 
 

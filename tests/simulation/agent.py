@@ -11,6 +11,7 @@ from random import Random
 from types import coroutine
 from typing import Any, assert_never
 
+from leader.base.durations import MILLISECOND_NS
 from leader.cron_failover.policy import CronHandoverPolicy
 from leader.election.rules import resume
 from leader.election.rules.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
@@ -24,7 +25,6 @@ from leader.election.rules.coordinator import (
 )
 from leader.election.rules.elector import Elector, ElectorSettings
 from leader.election.rules.events import (
-    NS_PER_MS,
     ElectorEvent,
     EligibilityChanged,
     Instant,
@@ -89,7 +89,7 @@ class Agent:
         self.setup = setup
         self.place = place
         self.voters, self.names = setup.voters, setup.voters.instances
-        self.lease_ns = setup.configuration.held_lease_ms * NS_PER_MS
+        self.lease_ns = setup.configuration.held_lease_ms * MILLISECOND_NS
         self.clock = setup.clock
         self._rate, self._offset = setup.clock.rate, setup.clock.offset
         self.frozen = False
@@ -297,7 +297,7 @@ class Agent:
             self._feed_unanswered(sent)
             return
         self._answered[sent.name] = (self._time.now, reply.process)
-        own_wall_ms = self.setup.wall_ms + self._time.now // NS_PER_MS
+        own_wall_ms = self.setup.wall_ms + self._time.now // MILLISECOND_NS
         heard = []
         for asked, answer in zip(sent.calls, reply.results, strict=True):
             call = asked[0]
@@ -381,7 +381,7 @@ class Agent:
     def _arm(self) -> None:
         wake = self.clock.when(self.member.wake_at)
         if wake <= self._time.now:
-            wake = self._time.now + NS_PER_MS
+            wake = self._time.now + MILLISECOND_NS
         if self._tick_at is None or wake < self._tick_at:
             self._tick_at = wake
             self._time.at(wake, self._on_timer, wake)

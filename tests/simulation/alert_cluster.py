@@ -13,6 +13,7 @@ from leader.alerts.engine import AlertEngine, AlertTables
 from leader.alerts.notification_policy import Notification
 from leader.alerts.summary import format_summary
 from leader.base.clock import utc_iso
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView
 from leader.base.steps import run_at_once
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
@@ -24,7 +25,7 @@ from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import DISABLED, SKIPPED, JobKey, RunRecord, RunState
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
+from leader.model.schedule import UTC, Schedule, TimeZone
 from leader.problems.job_problems import job_problems
 from leader.problems.model import Problem
 from leader.records.table import ReplicatedRecordTable

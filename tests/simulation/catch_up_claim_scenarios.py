@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from dataclasses import replace
 
+from leader.base.durations import DAY_MS
 from leader.claims.run_cache import MAX_CACHED_RUNS
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
-from leader.model.schedule import DAY_MS
 from tests.simulation.catch_up_agent import KEY
 from tests.simulation.catch_up_cluster import LINE, TICK_MS
 from tests.simulation.catch_up_scenarios import Scenario

@@ -8,10 +8,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import DAY_MS, HOUR_MS, MILLISECOND_NS
 from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import GuardedCrontabLine
-from leader.model.schedule import DAY_MS, HOUR_MS
 from leader.model.schedule import Schedule as CronSchedule
 from tests.simulation.catch_up_agent import CatchUpAgent, ModelDataEpochs
 from tests.simulation.instance import EMPTY_SNAPSHOT
@@ -21,7 +20,7 @@ from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import WALL_MS
 from tests.simulation.world import World
 
-SECOND_NS = 1000 * NS_PER_MS
+SECOND_NS = 1000 * MILLISECOND_NS
 TICK_MS = (WALL_MS // DAY_MS + 1) * DAY_MS
 """The scheduled time of the only run."""
 TICK_AT_S = 80

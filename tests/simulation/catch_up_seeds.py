@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from leader.model.schedule import HOUR_MS
+from leader.base.durations import HOUR_MS
 from tests.simulation.catch_up_cluster import BOOT_WALL_MS, SECOND_NS, TICK_AT_S, CatchUpCluster, make_world
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.instance_faults import InstanceFaultInjector

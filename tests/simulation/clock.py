@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.base.durations import MILLISECOND_NS
+from leader.election.rules.events import Instant
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,4 +35,4 @@ class CronClock:
 
     def read_ms(self, true_ns: int) -> int:
         """Return the clock's reading at a simulation time."""
-        return max(0, true_ns // NS_PER_MS + self.offset_ms - self.set_back_ms)
+        return max(0, true_ns // MILLISECOND_NS + self.offset_ms - self.set_back_ms)

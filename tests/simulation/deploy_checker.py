@@ -9,7 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from leader.model.schedule import MINUTE_MS
+from leader.base.durations import MINUTE_MS
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, Machine
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import Timeline

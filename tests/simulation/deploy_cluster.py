@@ -6,11 +6,10 @@ new. The launchers keep no stamps. So only the agents' rules prevent a wrong sta
 
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 from leader.cron.dialects import DEBIAN, CronDialect
-from leader.election.rules.events import NS_PER_MS
 from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import CronGuardCommand
-from leader.model.schedule import MINUTE_MS
 from tests.simulation.catch_up_agent import ModelDataEpochs
 from tests.simulation.catch_up_cluster import (
     BOOT_WALL_MS,
@@ -133,7 +132,7 @@ class DeployCluster(OnceCallObserver):
                 self._run_launcher(machine, now_ms)
 
     def _true_ms(self) -> int:
-        return BOOT_WALL_MS + self.time.now // NS_PER_MS
+        return BOOT_WALL_MS + self.time.now // MILLISECOND_NS
 
     def _connected(self) -> set[Machine]:
         if sum(server.up for server in self.world.servers.values()) < 2:

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from leader.base.durations import HOUR_MS
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN
-from leader.model.schedule import HOUR_MS
 from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE
 from tests.simulation.deploy_reload_scenarios import COPY, FIXED_TIME, LINK_SWAP, RENAME, ReloadScenario
 from tests.simulation.deploy_scenarios import BACKUP, MOVED, REPORT

@@ -5,13 +5,14 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from types import SimpleNamespace
 
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.cron.dialects import CronDialect
 from leader.inventory.local_inventory import SCAN_FAILED
 from leader.inventory.reload_tracker import CronProcess, CronReloadTracker, CronTableState
 from leader.membership.entry import FEATURES, OWED_LINES
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import HOUR_MS, MINUTE_MS, Schedule, TimeZone
+from leader.model.schedule import Schedule, TimeZone
 from tests.simulation.catch_up_agent import CatchUpAgent
 from tests.simulation.catch_up_cluster import LINE, SECOND_NS, TICK_MS
 from tests.simulation.deploy_cron import SYSTEM_FILE, CrontabFiles, DeployMethod, SimulatedCron

@@ -5,8 +5,8 @@ Most move the backup from minute 2 to minute 3. A cron that overlooks that start
 
 from dataclasses import replace
 
+from leader.base.durations import HOUR_MS
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
-from leader.model.schedule import HOUR_MS
 from tests.simulation.deploy_cluster import DeployCluster
 from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE, DeployMethod
 from tests.simulation.deploy_machine import CrontabEntry

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from leader.base.durations import HOUR_MS
 from leader.model.inventory import CronGuardCommand
-from leader.model.schedule import HOUR_MS
 from tests.simulation.deploy_cluster import DeployCluster
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, Machine
 from tests.simulation.network import SHARED, MessageHold

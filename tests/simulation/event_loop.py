@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from types import ModuleType
 from typing import Any
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from tests.simulation.clock import BootClock
 from tests.simulation.timeline import Timeline
 

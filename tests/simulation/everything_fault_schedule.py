@@ -5,7 +5,7 @@ Each is enabled in many seeds, so that they occur in every pair and all together
 
 from random import Random
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.fault_schedule import FaultSimulation
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_crontab import Crontab
@@ -56,7 +56,7 @@ class CombinedSimulation(FaultSimulation):
         schedule = pick_schedule(random)
         ahead = {name: ahead_ms(random, schedule) for name, _, _ in climate.nodes}
         crontab = Crontab(self.world, schedule, ahead, random.choice((500, 20_000, 90_000)), self._is_calm)
-        self.faults.changes.gap_ns = schedule.gap_ms * NS_PER_MS
+        self.faults.changes.gap_ns = schedule.gap_ms * MILLISECOND_NS
         self.time.count(f"crontab: the quorum {'changes' if climate.changes else 'stays'}")
         return crontab
 

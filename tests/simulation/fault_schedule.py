@@ -2,7 +2,7 @@
 
 from random import Random
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.faults import HOUR_MS, FaultInjector
 from tests.simulation.machine import HostBehavior
 from tests.simulation.network import NetworkConditions
@@ -68,7 +68,7 @@ class FaultSimulation:
 
     def _pause_ns(self, slow: float) -> int:
         """Return the latency of a local operation; in a fault phase it is slow with probability `slow`."""
-        return self.time.cruel_ns() if self.faults.raging and self.time.chance(slow) else NS_PER_MS
+        return self.time.cruel_ns() if self.faults.raging and self.time.chance(slow) else MILLISECOND_NS
 
     def _put_up(self) -> None:
         climate, world = self.climate, self.world

@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
+from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.missed_runs.gaps import (
     LastKnownLeader,
     LeaderlessPeriod,
@@ -16,7 +17,7 @@ from leader.missed_runs.gaps import (
 from leader.model.handover import due_windows
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
-from leader.model.schedule import DAY_MS, MINUTE_MS, Schedule
+from leader.model.schedule import Schedule
 from tests.scenarios.story import play
 
 DUE = 20_000 * DAY_MS

@@ -12,6 +12,7 @@ from typing import Any
 
 from leader.agent.cluster_view import AgentClusterView
 from leader.base import clock, fault_log
+from leader.base.durations import SECOND_NS
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
 from leader.claims import coordinator, run_reports
@@ -34,8 +35,8 @@ from tests.simulation.redis_client import AwaitedRequest, SimulatedRedisClient
 from tests.simulation.registry import SimulatedNodeRegistry
 from tests.support.fake_job_history import NO_SAVED_STARTS
 
-FLUSH_TIMEOUT_NS = int(FLUSH_TIMEOUT_S * clock.SECOND_NS)
-DRAIN_TIMEOUT_NS = int(LAST_REQUEST_TIMEOUT_S * clock.SECOND_NS)
+FLUSH_TIMEOUT_NS = int(FLUSH_TIMEOUT_S * SECOND_NS)
+DRAIN_TIMEOUT_NS = int(LAST_REQUEST_TIMEOUT_S * SECOND_NS)
 """How long a stopping agent waits for its open requests."""
 
 

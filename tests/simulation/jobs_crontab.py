@@ -5,7 +5,7 @@ This module covers the schedule and the callers. The fault schedules control eve
 
 from collections.abc import Callable, Mapping
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.jobs_once import RESPONSE_TIMEOUT_NS, OnceCall, Schedule
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.node import Node
@@ -34,15 +34,15 @@ class Crontab:
 
     def begins(self, tick: int) -> int:
         """Return the simulation time at which a tick is due, allowing for the initial election."""
-        return tick * self.schedule.period_ms * NS_PER_MS + 2 * LEASE_NS
+        return tick * self.schedule.period_ms * MILLISECOND_NS + 2 * LEASE_NS
 
     def due(self, tick: int, node: Node) -> int:
         """Return the simulation time at which a tick is due by the node's wall clock."""
-        return self.begins(tick) - self._ahead_ms[node.name] * NS_PER_MS
+        return self.begins(tick) - self._ahead_ms[node.name] * MILLISECOND_NS
 
     def ends(self, tick: int) -> int:
         """Return a tick's deadline, allowing for the wait on the slowest clock and the response timeout."""
-        longest = self.schedule.wait_ms * NS_PER_MS * 11 // 10 + RESPONSE_TIMEOUT_NS + LEASE_NS
+        longest = self.schedule.wait_ms * MILLISECOND_NS * 11 // 10 + RESPONSE_TIMEOUT_NS + LEASE_NS
         return self.begins(tick) + longest
 
     def plan(self, tick: int) -> None:
@@ -59,7 +59,7 @@ class Crontab:
         self.time.at(self.begins(tick) + LEASE_NS, self.keep_planning, tick + 1)
 
     def _call(self, node: Node, tick: int) -> None:
-        duration = int(self.world.random.random() * self._longest_job_ms * NS_PER_MS)
+        duration = int(self.world.random.random() * self._longest_job_ms * MILLISECOND_NS)
         once = OnceCall(node, self.schedule, tick, self.promises, duration)
         self.time.tell(f"{node.place} calls once: {once.nonce}")
         self.promises.called(once)

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.instance_faults import InstanceFaultInjector
 from tests.simulation.jobs_agent import JobAgent
@@ -19,7 +19,7 @@ from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, WALL_MS
 from tests.simulation.world import World
 
-SECOND_NS = 1000 * NS_PER_MS
+SECOND_NS = 1000 * MILLISECOND_NS
 FAULT_FREE_LEAD_NS = 25 * SECOND_NS
 """How long before a fault-free tick's first call all faults end: enough to elect a leader."""
 HOUR_MS = 3_600_000
@@ -78,7 +78,7 @@ class JobSimulation(InstanceFaultInjector):
 
     def _is_quiet(self, tick: int) -> tuple[bool, bool]:
         """Return whether this tick is fault-free, and whether the lead time before it is too."""
-        if self.climate.schedule.period_ms * NS_PER_MS > FAULT_FREE_LEAD_NS + 20 * SECOND_NS:
+        if self.climate.schedule.period_ms * MILLISECOND_NS > FAULT_FREE_LEAD_NS + 20 * SECOND_NS:
             return tick % 3 == 0, tick % 3 == 0
         return tick % 6 in (0, 1, 5), tick % 6 == 0
 

@@ -6,10 +6,10 @@ from typing import Any
 
 from leader.agent.job_wiring import make_job_components
 from leader.base import state_file
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.runs import ReportRunOutcome
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.election.leadership_status import leadership
-from leader.election.rules.events import NS_PER_MS
 from leader.election.shutdown import ShutdownPlan
 from leader.errors import Refused
 from leader.job_history.older_agents import older_agent_shares_records
@@ -33,7 +33,7 @@ from tests.simulation.redis_client import SimulatedRedisClient
 from tests.simulation.state_directory import SimulatedPath, SimulatedRecordStore, saved_records
 from tests.support.fake_job_history import NO_SAVED_STARTS
 
-MAX_SAVE_DELAY_NS = 7000 * NS_PER_MS
+MAX_SAVE_DELAY_NS = 7000 * MILLISECOND_NS
 """An agent that runs for this long after it has learned of a start must have saved it."""
 
 

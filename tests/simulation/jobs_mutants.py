@@ -179,8 +179,8 @@ JOB_MUTANTS = (
     in_tick_claim(
         "half of the patience",
         "tick-patience",
-        "self.deadline = now + request.wait_ms * NS_PER_MS",
-        "self.deadline = now + request.wait_ms * NS_PER_MS // 4",
+        "self.deadline = now + request.wait_ms * MILLISECOND_NS",
+        "self.deadline = now + request.wait_ms * MILLISECOND_NS // 4",
     ),
     in_tick_claim(
         "no try without patience",

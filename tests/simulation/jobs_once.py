@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
-from leader.election.rules.events import NS_PER_MS
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_observations import ClaimResponse
@@ -16,8 +16,8 @@ from tests.simulation.node import Node
 from tests.simulation.timeline import Timeline
 
 JOB = "report"
-POLL_NS = 250 * NS_PER_MS
-RESPONSE_TIMEOUT_NS = 5000 * NS_PER_MS
+POLL_NS = 250 * MILLISECOND_NS
+RESPONSE_TIMEOUT_NS = 5000 * MILLISECOND_NS
 """How long past its wait time a call still waits for an unresponsive agent."""
 
 
@@ -109,7 +109,7 @@ class OnceCall:
         if not self.is_open:
             return
         agent = self._agent()
-        if self.waited_ns > self.schedule.wait_ms * NS_PER_MS + RESPONSE_TIMEOUT_NS:
+        if self.waited_ns > self.schedule.wait_ms * MILLISECOND_NS + RESPONSE_TIMEOUT_NS:
             self.is_undecided = True
             self.time.count("once: undecided")
             self.time.tell(f"{self.node.place} could not decide about {self.nonce}")
@@ -127,10 +127,10 @@ class OnceCall:
         return agent if isinstance(agent, JobAgent) else None
 
     def _delay(self) -> int:
-        return int(self.time.random.uniform(0.2, 3) * NS_PER_MS)
+        return int(self.time.random.uniform(0.2, 3) * MILLISECOND_NS)
 
     def _wish(self) -> JobClaimRequest:
-        schedule, waited_ms = self.schedule, self.waited_ns // NS_PER_MS
+        schedule, waited_ms = self.schedule, self.waited_ns // MILLISECOND_NS
         return JobClaimRequest(
             self.job,
             self.nonce,
@@ -210,8 +210,8 @@ class OnceCall:
             self.time.after(self._delay(), agent.disconnect, self.nonce)
 
     def _run(self, state: RunState) -> RunRecord:
-        run = self._wish().run(state, age_ms=self.waited_ns // NS_PER_MS)
-        duration_ms = self._duration_ns // NS_PER_MS if state.is_end else 0
+        run = self._wish().run(state, age_ms=self.waited_ns // MILLISECOND_NS)
+        duration_ms = self._duration_ns // MILLISECOND_NS if state.is_end else 0
         return replace(run, duration_ms=duration_ms, code=int(state is RunState.FAILED))
 
 

@@ -3,7 +3,7 @@
 from functools import partial
 from random import Random
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from leader.model.job_status import JobDisableRecord
 from tests.simulation.jobs_crontab import Crontab
 from tests.simulation.jobs_history_agent import JobHistoryAgent
@@ -12,7 +12,7 @@ from tests.simulation.jobs_parameters import MAX_CLOCK_OFFSET_MS
 from tests.simulation.jobs_veto_promises import VetoChecker
 from tests.simulation.node import Node
 
-SECOND_NS = 1000 * NS_PER_MS
+SECOND_NS = 1000 * MILLISECOND_NS
 
 
 def has_history(seed: int) -> bool:
@@ -75,7 +75,7 @@ class JobOperator:
     def maybe_set_clocks_back(self, tick: int) -> None:
         """Sometimes set all clocks back by a period, so that this tick shows its predecessor's time."""
         if self._random.random() < 0.5:
-            before_calls = self._crontab.begins(tick) - (MAX_CLOCK_OFFSET_MS + 1) * NS_PER_MS
+            before_calls = self._crontab.begins(tick) - (MAX_CLOCK_OFFSET_MS + 1) * MILLISECOND_NS
             self._time.at(before_calls, self._set_clocks_back, tick)
 
     def _set_clocks_back(self, tick: int) -> None:
@@ -87,7 +87,9 @@ class JobOperator:
         nodes = crontab.world.nodes.values()
         written = set().union(*(server.model.ledger.written for server in crontab.world.servers.values()))
         previous = [once.nonce for once in crontab.promises.calls.values() if once.tick == tick - 1]
-        latest = self._time.now - crontab.schedule.gap_ms * NS_PER_MS * 21 // 20  # on the slowest boot clock
+        latest = (
+            self._time.now - crontab.schedule.gap_ms * MILLISECOND_NS * 21 // 20
+        )  # on the slowest boot clock
         for node in nodes:
             if not isinstance(node.agent, JobHistoryAgent):
                 return

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from random import Random
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.clock import BootClock
 from tests.simulation.jobs_once import Schedule
 from tests.simulation.network import NetworkConditions
@@ -93,7 +93,7 @@ def _nodes(random: Random, schedule: Schedule) -> tuple[tuple[str, BootClock, in
 
 
 def _network_conditions(random: Random) -> NetworkConditions:
-    shortest = random.choice((NS_PER_MS // 5, 5 * NS_PER_MS))
+    shortest = random.choice((MILLISECOND_NS // 5, 5 * MILLISECOND_NS))
     return NetworkConditions(
         shortest_ns=shortest,
         longest_ns=shortest * random.choice((2, 10)),

@@ -7,10 +7,10 @@ data, but not the internal state of a `ScheduledRunClaimer`.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.runs import ClaimScheduledRun, ConfirmHolder, RunOperationVerdict
 from leader.claims.tick_claim import JobClaimDecision
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.agent import Agent
@@ -175,7 +175,7 @@ class TickChecker(OnceCallObserver):
         """Check a call that ends without a start."""
         way = once.answered.in_the_way if once.answered else None
         self.vetoes.check_refusal(once)
-        if once.said is JobClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
+        if once.said is JobClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * MILLISECOND_NS:
             self._break("patience", f"{once.nonce} was given up early")
         if once.said is JobClaimDecision.TAKEN:
             assert way is not None

@@ -115,7 +115,7 @@ VETO_MUTANTS = (
     in_history_store(
         "a clock that is set back extends a veto",
         "veto-clock-set-back",
-        "return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None",
+        "return start if called_at - seen_at < request.gap_ms * MILLISECOND_NS else None",
         "return start",
     ),
     in_history(

@@ -8,8 +8,8 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.tick_claim import JobClaimDecision
-from leader.election.rules.events import NS_PER_MS
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
 from leader.records.model import SharedRecord
@@ -20,7 +20,7 @@ from tests.simulation.promises import InvariantViolation
 from tests.simulation.server import Server
 from tests.simulation.timeline import Timeline
 
-MIN_RESTORE_NS = 15_000 * NS_PER_MS
+MIN_RESTORE_NS = 15_000 * MILLISECOND_NS
 """For at least this long after its start, an agent must doubt that a run loaded from disk is running."""
 
 
@@ -163,6 +163,6 @@ class VetoChecker:
             self._break("veto", f"{once.nonce} was vetoed although it may rerun {other.nonce}")
         is_loaded = RunState.RUNNING in _states(agent.loaded_records, other.nonce)
         waited_ns = agent.clock.read(known.at) - agent.clock.read(once.began)
-        can_wait = waited_ns < once.schedule.wait_ms * NS_PER_MS
+        can_wait = waited_ns < once.schedule.wait_ms * MILLISECOND_NS
         if is_loaded and can_wait and known.at - agent.began < MIN_RESTORE_NS:
             self._break("veto", f"{once.nonce} was vetoed for {other.nonce}, which a reboot may have ended")

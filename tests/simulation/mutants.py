@@ -69,14 +69,14 @@ LEASE_MUTANTS = (
     in_instance_tracker(
         "no watch",
         "watch",
-        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS",
+        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * MILLISECOND_NS",
         "return self.unchanged_since",
     ),
     in_instance_tracker(
         "watch too short",
         "watch",
-        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS",
-        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS * 9 // 10",
+        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * MILLISECOND_NS",
+        "return self.unchanged_since + max(self.max_lease_ms, lease_ms) * MILLISECOND_NS * 9 // 10",
     ),
     in_instance_tracker(
         "only its own lease is watched",
@@ -149,8 +149,8 @@ LEASE_MUTANTS = (
     in_quorum(
         "no margin for drift",
         "watch",
-        "return lease_ms * NS_PER_MS * 9 // 10",
-        "return lease_ms * NS_PER_MS",
+        "return lease_ms * MILLISECOND_NS * 9 // 10",
+        "return lease_ms * MILLISECOND_NS",
     ),
     in_quorum(
         "the newest vote makes the deadline",

@@ -4,8 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import LeaseRequest, PublishedLeaseRecord
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.model.runs import RunRecord
 from leader.records.model import SharedRecord
 from tests.simulation.instance import Request, ScriptResult
@@ -47,8 +48,8 @@ class Destination(Protocol):
 class NetworkConditions:
     """Network conditions: delays in nanoseconds, and fault probabilities."""
 
-    shortest_ns: int = NS_PER_MS // 5
-    longest_ns: int = 2 * NS_PER_MS
+    shortest_ns: int = MILLISECOND_NS // 5
+    longest_ns: int = 2 * MILLISECOND_NS
     late: float = 0.0
     lost: float = 0.0
     doubled: float = 0.0

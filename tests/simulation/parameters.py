@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import TypeVar
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_MS
@@ -168,7 +168,7 @@ def _network_conditions(random: Random, *, keeps_data: bool) -> NetworkCondition
     request repeated after its record was lost would write the same version again, so the record would appear
     unchanged.
     """
-    shortest = random.choice((NS_PER_MS // 5, 5 * NS_PER_MS))
+    shortest = random.choice((MILLISECOND_NS // 5, 5 * MILLISECOND_NS))
     return NetworkConditions(
         shortest_ns=shortest,
         longest_ns=shortest * random.choice((2, 10)),

@@ -6,7 +6,8 @@ It uses only input events and the resulting leaderships, never an elector's inte
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.base.durations import MILLISECOND_NS
+from leader.election.rules.events import CandidateNode, Instant
 
 
 @dataclass(slots=True)
@@ -64,7 +65,7 @@ class PreemptionChecker:
         room = self._room(agent, election)
         self._made_room[election] = agent
         self.in_vain += room.in_vain > 0
-        pause_ns = (delay_ms * NS_PER_MS) << min(room.in_vain, 10)
+        pause_ns = (delay_ms * MILLISECOND_NS) << min(room.in_vain, 10)
         if successor not in room.since:
             return f"{successor} was not shown as better and able to lead"
         if now - room.since[successor][1] < pause_ns:

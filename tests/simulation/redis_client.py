@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from types import SimpleNamespace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.runs import (
     ClaimScheduledRun,
     ConfirmHolder,
@@ -13,7 +14,7 @@ from leader.claims.runs import (
     ReadRuns,
     ReportRunOutcome,
 )
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.records.model import SharedRecord, SharedRecordRequest
 from leader.redis_client.problems import RedisNoReplyError
 from tests.simulation.agent import Agent
@@ -40,7 +41,7 @@ class SimulatedRedisClient:
 
     def __init__(self, agent: Agent, network: Network, name: str, allow_fault: Callable[[str], None]) -> None:
         self.name = name
-        self.timeout_ns = agent.setup.configuration.lease_ms * NS_PER_MS // 10
+        self.timeout_ns = agent.setup.configuration.lease_ms * MILLISECOND_NS // 10
         self.min_round_trip_ns = self.timeout_ns
         """The value of a client that has measured nothing. The simulated network has no congestion."""
         self.on_record: Callable[[SharedRecord], None] = lambda _record: None
@@ -58,7 +59,7 @@ class SimulatedRedisClient:
         if self._clock_sample is None:
             return 0
         wall_ms, sent_at = self._clock_sample
-        age_ms = (self._agent.now - sent_at) // NS_PER_MS
+        age_ms = (self._agent.now - sent_at) // MILLISECOND_NS
         return wall_ms + age_ms if age_ms <= self._agent.setup.configuration.lease_ms else 0
 
     async def call_jobs(

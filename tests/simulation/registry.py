@@ -5,8 +5,9 @@ from functools import lru_cache
 from types import SimpleNamespace
 from typing import NamedTuple
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.election.rules.events import CandidateNode, Instant
 from leader.membership.entry import FEATURES
 from leader.membership.registry import NodeRegistry
 
@@ -55,7 +56,7 @@ def candidates(
                     priority=entry.priority,
                     contends=entry.contends,
                     sees_majority=entry.sees_majority,
-                    seen_at=now - registered.age_ms * NS_PER_MS,
+                    seen_at=now - registered.age_ms * MILLISECOND_NS,
                     processes=entry.processes,
                     incarnation=entry.incarnation,
                     paused=not entry.contends and entry.fit,

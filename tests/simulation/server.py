@@ -4,8 +4,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import MAX_TERM, LeaseHolder
-from leader.election.rules.events import NS_PER_MS
 from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance, ScriptResult
 from tests.simulation.network import InFlightRequest, Network
 from tests.simulation.timeline import WALL_MS
@@ -41,7 +41,7 @@ class Server:
     @property
     def wall_ms(self) -> int:
         """Return the current wall clock time."""
-        return self._wall_ms + self.time.now // NS_PER_MS * self._wall_rate
+        return self._wall_ms + self.time.now // MILLISECOND_NS * self._wall_rate
 
     def arrive(self, sent: InFlightRequest) -> None:
         """Handle a request; a hung server queues it until it resumes."""

@@ -8,6 +8,7 @@ names or history. Fields that are only displayed or advisory are omitted.
 from collections.abc import Hashable
 from typing import assert_never
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperation,
@@ -19,7 +20,6 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from leader.election.rules.tenure import LeaseTenure, TenureStage
 from tests.simulation.small_state import HEARTBEAT_NS, NAMES, WALL_MS, Agent, Message, World
@@ -60,7 +60,7 @@ def _ranks(world: World) -> dict[int, int]:
             seen.add(message.call.operation.holder.term)
         if message.reply is not None:
             _collect_terms(message.reply.results[0].record, seen)
-    clock = WALL_MS + world.now // NS_PER_MS
+    clock = WALL_MS + world.now // MILLISECOND_NS
     below = sorted(term for term in seen if term < clock)
     return {term: rank - len(below) for rank, term in enumerate(below)} | {
         term: term - clock for term in seen if term >= clock

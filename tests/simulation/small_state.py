@@ -10,16 +10,17 @@ from operator import attrgetter
 from random import Random
 from typing import Any, NamedTuple
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import HeartbeatReply, LeaseHolder, LeaseRequest, QuorumCompatibilityKey
 from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from leader.election.rules.tenure import LeaseTenure
 from tests.simulation.instance import InstanceSnapshot, ModelInstance
 
 LEASE_MS = 60
-HEARTBEAT_NS = LEASE_MS * NS_PER_MS // 3
+HEARTBEAT_NS = LEASE_MS * MILLISECOND_NS // 3
 CONFIGURATION = QuorumCompatibilityKey(1, "the list", LEASE_MS)
 NODES = ("a", "b")
 NAMES = ("x", "y", "z")

@@ -7,9 +7,9 @@ other outcome is a fault and is charged to the budget.
 from collections.abc import Iterator
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.elector import Elector, ElectorSettings
 from leader.election.rules.events import (
-    NS_PER_MS,
     ElectorEffect,
     ElectorEvent,
     LeaderJobsEnded,
@@ -118,7 +118,7 @@ def _execute_request(world: World, message: Message) -> tuple[World, Message]:
     """Execute a request; return the state without it, and its reply."""
     instance = copy_instance(world.instances[message.instance])
     request = Request(CONFIGURATION, NODES[message.agent], (message.call,))
-    executed = instance.execute(request, WALL_MS + world.now // NS_PER_MS)
+    executed = instance.execute(request, WALL_MS + world.now // MILLISECOND_NS)
     answered = message._replace(reply=executed.reply)
     return with_instance(_without(world, message), message.instance, instance), answered
 
@@ -141,7 +141,7 @@ def _arrive(world: World, answered: Message) -> World:
         answered.call.nonce,
         reply.process,
         reply.wall_ms,
-        WALL_MS + world.now // NS_PER_MS,
+        WALL_MS + world.now // MILLISECOND_NS,
         reply.configuration,
         reply.configured_by,
         reply.results[0],

@@ -9,8 +9,9 @@ import pytest
 
 from leader.alerts import engine as alert_engine
 from leader.alerts import notification_policy
+from leader.base.durations import DAY_MS, HOUR_MS
 from leader.missed_runs import call_rules, schedule_check
-from leader.model.schedule import DAY_MS, HOUR_MS, TimeZone
+from leader.model.schedule import TimeZone
 from leader.problems.model import FAILURE_KINDS
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 

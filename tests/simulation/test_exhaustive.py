@@ -4,10 +4,11 @@ from collections.abc import Callable
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules import quorum
 from leader.election.rules.calls import LeaseState
 from leader.election.rules.election_state import ElectionStateTracker
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from tests.simulation.exhaustive import StateSearch
 from tests.simulation.small_state import FaultBudget
@@ -54,14 +55,14 @@ def test_bounded_search_finds_no_violation(budget: FaultBudget, figures: Callabl
 
 def watch_too_short(tracker: ServerLeaseTracker, lease_ms: int) -> Instant | None:
     """Mutant of rule R1: two thirds of a lease are enough."""
-    return None if tracker.record is None else tracker.unchanged_since + lease_ms * NS_PER_MS * 2 // 3
+    return None if tracker.record is None else tracker.unchanged_since + lease_ms * MILLISECOND_NS * 2 // 3
 
 
 def fresh_as_released(tracker: ServerLeaseTracker, lease_ms: int) -> Instant | None:
     """Mutant of rule R1: a fresh record is taken without waiting for a lease."""
     if tracker.record is None:
         return None
-    watch_ns = 0 if tracker.record.state is not LeaseState.HELD else lease_ms * NS_PER_MS
+    watch_ns = 0 if tracker.record.state is not LeaseState.HELD else lease_ms * MILLISECOND_NS
     return tracker.unchanged_since + watch_ns
 
 

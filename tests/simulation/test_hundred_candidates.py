@@ -1,13 +1,13 @@
 """A hundred candidates, five instances: elections settle within a bounded number of round trips."""
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 
 CANDIDATES = 100
-ONE_WAY_NS = 2 * NS_PER_MS
+ONE_WAY_NS = 2 * MILLISECOND_NS
 ROUND_TRIP_NS = 2 * ONE_WAY_NS
 BEAT_NS = LEASE_NS // 3
 
@@ -68,5 +68,5 @@ def test_failover_takes_at_most_a_lease_and_three_round_trips() -> None:
 
 def test_simultaneous_start_elects_a_leader_within_a_lease_and_a_tenth() -> None:
     """Fresh records are watched for one lease. Rank order then prevents simultaneous claims."""
-    world = world_of_hundred(seed=4, within_ns=NS_PER_MS)
+    world = world_of_hundred(seed=4, within_ns=MILLISECOND_NS)
     assert round_trips_to_a_leader(world, 2 * LEASE_NS) <= 1.1 * LEASE_NS / ROUND_TRIP_NS

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS
@@ -17,7 +17,7 @@ BEAT_LEASES = 1 / 3
 def cold_start(seed: int, starts: dict[str, float]) -> World:
     """Nodes that start so many leases after the beginning, on instances that have never seen an election."""
     world = World(seed, ("1", "2", "3"), ELECTIONS)
-    world.network.weather = NetworkConditions(shortest_ns=NS_PER_MS, longest_ns=3 * NS_PER_MS)
+    world.network.weather = NetworkConditions(shortest_ns=MILLISECOND_NS, longest_ns=3 * MILLISECOND_NS)
     for name in world.instances:
         world.add_server(name)
     for name, leases in starts.items():

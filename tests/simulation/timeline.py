@@ -8,10 +8,10 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from random import Random
 
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 
 LEASE_MS = 10_000
-LEASE_NS = LEASE_MS * NS_PER_MS
+LEASE_NS = LEASE_MS * MILLISECOND_NS
 WALL_MS = 1_790_000_000_000
 """Initial value of an accurate wall clock, in milliseconds since 1970."""
 

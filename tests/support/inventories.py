@@ -5,7 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from leader.api.transport import send_request
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from tests.support.node import Node
 from tests.support.polling import until
 

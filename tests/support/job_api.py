@@ -6,7 +6,8 @@ from typing import Any
 from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, claim_tick
 from leader.api.run_reporting import JobRunReportBuilder, report_end
 from leader.api.transport import send_request
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from tests.support.node import Node
 
 

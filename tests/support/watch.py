@@ -13,7 +13,7 @@ from typing import Self
 from leader.base.clock import now_ns
 from tests.support.agents import Node, term_of
 
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 PAUSE_S = 0.02
 POLL_TIMEOUT_S = 1.0
 
@@ -84,7 +84,7 @@ class LeaderMonitor:
             if answer is None:
                 self.unknown += 1
             elif answer.leader:
-                until = asked + answer.remaining_ms * NS_PER_MS
+                until = asked + answer.remaining_ms * MILLISECOND_NS
                 self._claims.append(Claim(received, max(received, until), node.name, answer.term))
 
     def __enter__(self) -> Self:

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.fastpath import connect, describe_socket_error, remaining_timeout_s
 
 

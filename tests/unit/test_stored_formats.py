@@ -26,6 +26,7 @@ from leader.alerts.records import (
 )
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
 from leader.base import clock
+from leader.base.durations import DAY_MS, HOUR_MS, MILLISECOND_NS, MINUTE_MS
 from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
 from leader.catch_up.stamps import take_stamp
 from leader.catch_up.start_file import StartRecordFile
@@ -53,7 +54,6 @@ from leader.model.inventory import CrontabInventory
 from leader.model.job_history import JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.model.stop_causes import StopCause
 from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA
 from leader.records.file import ReplicatedRecordDiskCopy
@@ -389,7 +389,7 @@ def test_released_stamp_prevents_a_second_late_start(
     for name, stamp_ms in read_json(outage, "stamps.json").items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
-        os.utime(tmp_path / name, ns=(stamp_ms * clock.MILLISECOND_NS,) * 2)
+        os.utime(tmp_path / name, ns=(stamp_ms * MILLISECOND_NS,) * 2)
     tick_ms = only_run(outage, "backup").tick_ms
     assert not take_stamp("backup", "default", tick_ms, "root")
     assert take_stamp("backup", "default", tick_ms + DAY_MS, "root")

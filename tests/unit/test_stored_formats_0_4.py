@@ -9,6 +9,7 @@ from leader.alerts.engine import alert_key
 from leader.alerts.mute_policy import MUTE_KEY
 from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.records import V3_ALERT_SCHEMA
+from leader.base.durations import DAY_MS
 from leader.base.steps import run_at_once
 from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
 from leader.catch_up.owed_lines import scanned_lines
@@ -17,7 +18,6 @@ from leader.membership.entry import CONFIG_REFUSED
 from leader.missed_runs.lease_check import date_lines
 from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import DAY_MS
 from leader.problems.model import V3_ALERT_KINDS
 from tests.e2e.released import RELEASES_WITH_MUTES
 from tests.samples.outage import NEWER_CRONTAB

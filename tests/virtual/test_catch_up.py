@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from leader.catch_up.service import CatchUpService
 from leader.claims.coordinator import JobCoordinator
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES

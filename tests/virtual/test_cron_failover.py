@@ -3,7 +3,8 @@
 import pytest
 
 from leader.api.guard import HandoverGuardConnection
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from tests.virtual.failover import (
     BOTH_LINES,
     IS_LEADER_LINE,

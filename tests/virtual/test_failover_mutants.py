@@ -65,7 +65,7 @@ MUTANTS: dict[Callable, list[Mutant]] = {
         Mutant(POLICY, "cron.silent_term > self.memory.silent_term")
     ],
     failover.test_routine_cron_changes_do_not_move_the_leadership: [
-        Mutant(POLICY, "self._fault_since) + GRACE_NS", "self._fault_since) + 1000 * NS_PER_MS")
+        Mutant(POLICY, "self._fault_since) + GRACE_NS", "self._fault_since) + 1000 * MILLISECOND_NS")
     ],
     failover.test_successor_must_have_been_ready_for_30_seconds: [
         Mutant(POLICY, "0, MIN_READY_MS", "0, 1000")

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from tests.virtual.harness.cron import parse_crontab
 from tests.virtual.harness.mutants import mutated
 

@@ -13,8 +13,8 @@ from shutil import rmtree
 import pytest
 
 from leader.base.clock import utc_iso
+from leader.base.durations import MINUTE_MS
 from leader.missed_runs.gaps import MAX_CALL_DELAY_MS
-from leader.model.schedule import MINUTE_MS
 from tests.virtual.failover import BOTH_LINES, leaders, older_registry_entry, start_ranked
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

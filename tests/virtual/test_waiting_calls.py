@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from tests.virtual.failover import (
     ONCE_LINE,
     json_output,

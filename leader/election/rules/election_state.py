@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
+from leader.base.durations import DAY_MS, MILLISECOND_NS
 from leader.election.rules.calls import (
     MAX_TERM,
     LeaseHolder,
@@ -17,7 +18,6 @@ from leader.election.rules.calls import (
     run_id_of,
 )
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     Instant,
     LeaseClaimBlockReason,
@@ -28,7 +28,7 @@ from leader.election.rules.instance_tracker import QuorumConfigComparison, Serve
 from leader.election.rules.quorum import JointQuorum, lower_median, majority
 from leader.election.rules.successors import is_live, max_rank, rank_wait_ns, ranked_before
 
-TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
+TEN_YEARS_MS = 10 * 366 * DAY_MS
 
 
 class ElectionStateTracker:
@@ -39,7 +39,7 @@ class ElectionStateTracker:
     ) -> None:
         self.configuration = configuration
         self.quorum = quorum
-        self.lease_ns = configuration.held_lease_ms * NS_PER_MS
+        self.lease_ns = configuration.held_lease_ms * MILLISECOND_NS
         self.watch_ms = configuration.watched_lease_ms
         self.trackers = {name: ServerLeaseTracker(name, due=now) for name in quorum.instances}
         self.candidates: tuple[CandidateNode, ...] = ()

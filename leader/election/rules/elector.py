@@ -7,6 +7,7 @@ It does no I/O. Time, identity and the random generator are passed in, so it is 
 from random import Random
 from typing import assert_never
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.base.snapshot import NO_MAJORITY_SEEN, ElectionRole
 from leader.election.rules import successors
@@ -24,7 +25,6 @@ from leader.election.rules.calls import (
 )
 from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     ElectorEffect,
     ElectorEvent,
@@ -556,7 +556,7 @@ class Elector:
         """Create the object that tracks this process's attempt to acquire or resume the lease in `term`."""
         settings = self.settings
         holder = LeaseHolder(settings.node, settings.incarnation, term)
-        reserve_ns = settings.reserve_ms * NS_PER_MS
+        reserve_ns = settings.reserve_ms * MILLISECOND_NS
         return LeaseTenure(holder, stage, now, settings.quorum, settings.configuration, reserve_ns=reserve_ns)
 
     def _presave_term(self, now: Instant) -> None:

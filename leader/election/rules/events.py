@@ -19,8 +19,6 @@ from leader.election.rules.calls import (
 Instant = int
 """A time in nanoseconds on this host's monotonic clock, which counts suspend. It never leaves the machine."""
 
-NS_PER_MS = 1_000_000
-
 
 @immutable
 class LeaseReplyReceived:

@@ -8,6 +8,7 @@ instances' clocks and disks.
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.election.rules.calls import (
     LeaseHolder,
@@ -18,7 +19,7 @@ from leader.election.rules.calls import (
     ReleaseLease,
     run_id_of,
 )
-from leader.election.rules.events import NS_PER_MS, Instant, LeaseReplyReceived
+from leader.election.rules.events import Instant, LeaseReplyReceived
 
 MAX_PENDING_CALLS = 64
 """Replies to calls older than this many are ignored.
@@ -211,7 +212,7 @@ class ServerLeaseTracker:
             # Its holder stopped before releasing (R4), so no watch is needed. A fresh record does need one:
             # it may replace a lost record on which a leader still relies (R1).
             return self.unchanged_since
-        return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS
+        return self.unchanged_since + max(self.max_lease_ms, lease_ms) * MILLISECOND_NS
 
     def is_takeable(self, lease_ms: int, now: Instant) -> bool:
         """Return whether the lease on this Redis server is free now, given a lease duration of `lease_ms`."""
@@ -232,7 +233,7 @@ class ServerLeaseTracker:
         record = self.record
         if record is None or record.state is not LeaseState.HELD:
             return False
-        return now - self.unchanged_since <= record.lease_ms * NS_PER_MS
+        return now - self.unchanged_since <= record.lease_ms * MILLISECOND_NS
 
     def is_held_by_node(self, node: str) -> bool:
         """Return whether this Redis server last showed `node` as the lease holder, in any election term."""

@@ -6,8 +6,9 @@ It implements rules R3 (deadline) and R7 (one server, one vote), the median of R
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TypeVar
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
-from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.events import Instant
 
 T = TypeVar("T")
 
@@ -22,7 +23,7 @@ def validity_ns(lease_ms: int) -> int:
 
     The margin allows for clock rates that differ by less than 10 % (rule R3 in DESIGN.md).
     """
-    return lease_ms * NS_PER_MS * 9 // 10
+    return lease_ms * MILLISECOND_NS * 9 // 10
 
 
 @immutable

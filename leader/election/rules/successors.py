@@ -11,12 +11,13 @@ from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.election.rules.events import CandidateNode, Instant
 
-MIN_STEP_NS = 10 * NS_PER_MS
-MAX_RANK_WAIT_NS = 1000 * NS_PER_MS
+MIN_STEP_NS = 10 * MILLISECOND_NS
+MAX_RANK_WAIT_NS = 1000 * MILLISECOND_NS
 
 
 @lru_cache(maxsize=4096)
@@ -217,7 +218,7 @@ class PreemptionPolicy:
     def __init__(self, election: str, priority: int, delay_ms: int, lease_ns: int) -> None:
         self._election = election
         self._priority = priority
-        self._delay_ns = delay_ms * NS_PER_MS
+        self._delay_ns = delay_ms * MILLISECOND_NS
         self._lease_ns = lease_ns
         self._streaks: dict[str, EligibilityStreak] = {}
         self._failures = 0

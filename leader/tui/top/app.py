@@ -16,7 +16,8 @@ from textual.filter import LineFilter
 from textual.geometry import Size
 from textual.widgets import Input, Static
 
-from leader.base.clock import SECOND_NS, wall_ms
+from leader.base.clock import wall_ms
+from leader.base.durations import SECOND_NS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionView
 from leader.tui.election import election_report

@@ -8,7 +8,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.model.job_status import JobStatusReport
 from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.jobs import CrontabCommands

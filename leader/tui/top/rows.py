@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 
-from leader.base.clock import SECOND_MS
+from leader.base.durations import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.base.snapshot import (

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from leader.base.durations import DAY_MS
 from leader.model.job_status import TREND_DAYS, JobDayView
-from leader.model.schedule import DAY_MS
 from leader.tui.formatting import short_duration
 from leader.tui.job_list import FAILURE_MARK, RUN_MARKS
 from leader.tui.job_trend import describe_counts, trend_lines, utc_date

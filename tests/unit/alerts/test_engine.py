@@ -7,6 +7,7 @@ import pytest
 
 from leader.alerts.engine import MAX_REFUSED_USER_ALERTS
 from leader.alerts.notification_policy import may_retry
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.fault_log import FaultLog
 from leader.base.steps import run_at_once
 from leader.missed_runs.call_rules import is_false_miss
@@ -18,7 +19,7 @@ from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
+from leader.model.schedule import TimeZone
 from leader.problems import job_problems
 from leader.problems.problem_rules import find_problems
 from tests.simulation import alert_cluster

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.resolution import find_resolution
+from leader.base.durations import MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.missed_runs import schedule_check
 from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import MINUTE_MS
 from leader.problems.model import AlertResolution, Problem, ProblemKind
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 

@@ -9,8 +9,8 @@ from leader.alerts.engine import alert_key
 from leader.alerts.messages import MAX_SHORT_TEXT_BYTES, AlertMessage
 from leader.alerts.mute_policy import MUTE_KEY, MuteEntry, merge_mutes
 from leader.alerts.notification_policy import Alert
+from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.model.mutes import Mute
-from leader.model.schedule import DAY_MS, MINUTE_MS
 from leader.problems.model import Problem, ProblemKind
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 from tests.unit.alerts.test_delivery import MAX_DELAY_S, missing, pagers, size_limited, working

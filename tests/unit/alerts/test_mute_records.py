@@ -8,10 +8,10 @@ import pytest
 from leader.alerts.mute_policy import MAX_ENTRIES, MUTE_KEY, MuteEntry, merge_mutes
 from leader.alerts.mute_records import MAX_USER_CHARS, MUTE_SCHEMA
 from leader.base.clock import MAX_WALL_MS
+from leader.base.durations import DAY_MS, HOUR_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.model.job_status import MAX_REASON_CHARS
 from leader.model.mutes import MAX_MUTE_MS, Mute, describe_mutes
-from leader.model.schedule import DAY_MS, HOUR_MS
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
 

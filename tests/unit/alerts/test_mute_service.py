@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from leader.alerts.mute_service import MuteService
+from leader.base.durations import HOUR_MS
 from leader.base.event_bus import AgentEventBus
 from leader.errors import Refused
 from leader.model.mutes import MAX_MUTED_JOBS
-from leader.model.schedule import HOUR_MS
 from leader.server.peers import PeerCredentials
 from tests.support.fake_job_history import InMemoryRecords
 

@@ -9,12 +9,12 @@ import pytest
 from leader.alerts.messages import AlertMessage, build_message
 from leader.alerts.notification_policy import Alert, Notification
 from leader.base.clock import utc_iso
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.snapshot import LeadershipPeriodView
 from leader.base.steps import run_at_once
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.runs import JobKey
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 from leader.problems.model import Problem
 from leader.problems.outages import Outage, find_outage
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry

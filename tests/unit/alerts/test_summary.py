@@ -7,12 +7,12 @@ import pytest
 
 from leader.alerts.notification_policy import Alert, Notification
 from leader.alerts.summary import format_summary
+from leader.base.durations import HOUR_MS
 from leader.base.steps import run_at_once
 from leader.missed_runs.gaps import LeaderlessPeriod
 from leader.missed_runs.reports import build_report
 from leader.model.inventory import NOT_RELOADED, CrontabIssue, GuardedCrontabLine
 from leader.model.job_status import STOPPED_JOBS
-from leader.model.schedule import HOUR_MS
 from leader.problems.job_problems import FALSE_ALARM
 from leader.problems.model import AlertResolution, Problem, ProblemKind
 from leader.records.store import SYNC_FAILED_MESSAGE

@@ -4,6 +4,7 @@ import pytest
 
 from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, claim_with_retries
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.errors import AgentUnreachable, Undecided
 
 GRANT = b"HTTP/1.1 200 OK\r\nLeader-Claim: yours\r\n\r\n"
@@ -23,7 +24,7 @@ async def claim_across_step(
     async def step_clock(_delay_s: float) -> None:
         nonlocal has_stepped
         has_stepped = True
-        monkeypatch.setattr(clock, "wall_ns", lambda: real_wall_ns() + step_s * clock.SECOND_NS)
+        monkeypatch.setattr(clock, "wall_ns", lambda: real_wall_ns() + step_s * SECOND_NS)
 
     call = JobInvocation("leader.sock", "backup", "default", manual=manual)
     return await claim_with_retries(JobClaimRetryState(call, {}, gap_s * 1000, 30_000), send, step_clock)

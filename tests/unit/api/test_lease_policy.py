@@ -2,7 +2,6 @@
 
 from leader.api.lease_policy import (
     NEVER_NS,
-    NS_PER_MS,
     REASON_HANDOVER,
     REASON_NOT_LEADER,
     REASON_TIME_LIMIT,
@@ -10,6 +9,7 @@ from leader.api.lease_policy import (
     JobStopPolicy,
     JobSupervisionAction,
 )
+from leader.base.durations import MILLISECOND_NS
 
 LEASE_MS = 9000
 START = 10**15
@@ -18,18 +18,18 @@ TERM = 7
 
 def at(milliseconds: float) -> int:
     """Convert milliseconds since the start of the test to a clock reading."""
-    return START + int(milliseconds * NS_PER_MS)
+    return START + int(milliseconds * MILLISECOND_NS)
 
 
 def cooperative_policy(grace_ms: int | None = None) -> JobStopPolicy:
     """Return the policy of a job that cannot be killed, with 0.9 of the lease confirmed."""
-    grace_ns = None if grace_ms is None else grace_ms * NS_PER_MS
-    return JobStopPolicy(at(0), LEASE_MS * NS_PER_MS, TERM, at(8100), grace_ns)
+    grace_ns = None if grace_ms is None else grace_ms * MILLISECOND_NS
+    return JobStopPolicy(at(0), LEASE_MS * MILLISECOND_NS, TERM, at(8100), grace_ns)
 
 
 def killable_policy() -> JobStopPolicy:
     """Return the policy of a job that is killed 200 ms before the deadline."""
-    return JobStopPolicy(at(0), LEASE_MS * NS_PER_MS, TERM, at(8100), margin_ns=200 * NS_PER_MS)
+    return JobStopPolicy(at(0), LEASE_MS * MILLISECOND_NS, TERM, at(8100), margin_ns=200 * MILLISECOND_NS)
 
 
 def test_policy_queries_ten_times_per_lease_and_extends_deadline() -> None:
@@ -153,7 +153,9 @@ def test_signalled_job_is_killed_after_grace_period() -> None:
 
 def test_job_stops_at_time_limit_with_or_without_lease() -> None:
     """Without a lease, the agent is never queried."""
-    without_lease = JobStopPolicy(at(0), NEVER_NS, grace_ns=40 * NS_PER_MS, margin_ns=30 * NS_PER_MS)
+    without_lease = JobStopPolicy(
+        at(0), NEVER_NS, grace_ns=40 * MILLISECOND_NS, margin_ns=30 * MILLISECOND_NS
+    )
     assert without_lease.next_action(at(10**9))[0] == JobSupervisionAction.WAIT
     for policy in (without_lease, killable_policy()):
         policy.ends_by_ns = at(500)

@@ -14,7 +14,8 @@ from leader.api.alive import is_alive
 from leader.api.async_client import _send_claim
 from leader.api.async_transport import AsyncHandoverGuard
 from leader.api.guard import HandoverGuardConnection
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 
 HEAD = b"HTTP/1.1 200 OK\r\nLeader-Claim: yours\r\nLeader-Remaining-Ms: 80000\r\n\r\n"
 DOCUMENT = b'HTTP/1.1 200 OK\r\nContent-Length: 18\r\n\r\n{"resumed": true}\n'

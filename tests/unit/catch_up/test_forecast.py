@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base import clock
+from leader.base.durations import HOUR_MS
 from leader.catch_up.planner import LateRunPlanner
 from leader.membership.registry import NodeRegistry
 from leader.model.inventory import CrontabInventory
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
-from leader.model.schedule import HOUR_MS
 from tests.unit.catch_up.test_late_run_selection import DAILY, KEY, TICK_MS, entry, history_of
 
 

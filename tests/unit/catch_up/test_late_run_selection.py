@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.catch_up.selection import is_near_clock_change, line_to_start, missed_tick_ms
 from leader.job_history.status_builder import job_status
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms, late_nonce_prefix
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import RunRecord, RunState
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule, TimeZone
+from leader.model.schedule import Schedule, TimeZone
 
 TICK_MS = 20_000 * DAY_MS
 KEY = "backup", "default"

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.messages import format_line
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.catch_up.owed_lines import fingerprint
 from leader.catch_up.selection import latest_miss
 from leader.model.cluster_state import ClusterState, NodeConditions
@@ -14,7 +15,7 @@ from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunRecord, RunState
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule
+from leader.model.schedule import Schedule
 from leader.problems.model import ProblemKind
 from leader.problems.problem_rules import find_problems
 from leader.tui.verdict import describe_problem

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS, MINUTE_NS, SECOND_NS
 from leader.catch_up import launcher, stamps
 from leader.catch_up.launcher import Launcher
 from leader.catch_up.stamps import take_stamp
@@ -22,7 +23,6 @@ from leader.cron.job_lines import LocalJobCrontabLine
 from leader.errors import AgentUnreachable
 from leader.jobs.crontab_shell import current_user
 from leader.model.job_status import MissedRunStatus
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from tests.support.doctor import check_text
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
@@ -126,7 +126,7 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
         patch.setattr(launcher, "call_in_child", found.fork)
         patch.setattr(launcher, "time", found)
         patch.setattr(stamps, "time", found)
-        patch.setattr(clock, "now_ns", lambda: int(found.elapsed_s * clock.SECOND_NS))
+        patch.setattr(clock, "now_ns", lambda: int(found.elapsed_s * SECOND_NS))
         patch.setattr(clock, "wall_ms", lambda: TICK_MS + HOUR_MS)
         yield found
     time.tzset()
@@ -228,7 +228,7 @@ def test_run_that_the_agent_withdraws_keeps_its_attempt(machine: Machine) -> Non
     waiting = [replace(run, obstacle="this node does not lead") for run in runs]
     machine.follow(lambda: machine.unstarted(waiting if machine.starts else runs))
     assert machine.started_jobs() == ["job0"]
-    assert machine.elapsed_s == launcher.OBSTACLE_TIMEOUT_NS / clock.SECOND_NS
+    assert machine.elapsed_s == launcher.OBSTACLE_TIMEOUT_NS / SECOND_NS
     machine.follow(lambda: machine.unstarted(runs))
     assert machine.started_jobs() == ["job0", "job1", "job2"]
 
@@ -260,7 +260,7 @@ def test_agent_that_invents_runs_cannot_keep_the_launcher_running(machine: Machi
     """Only a start extends the timeout."""
     machine.write(LINE)
     machine.follow(lambda: [RUN, replace(RUN, job=f"job{machine.elapsed_s}", obstacle="wait")])
-    assert (len(machine.starts), machine.elapsed_s) == (1, launcher.OBSTACLE_TIMEOUT_NS / clock.SECOND_NS)
+    assert (len(machine.starts), machine.elapsed_s) == (1, launcher.OBSTACLE_TIMEOUT_NS / SECOND_NS)
 
 
 def test_launcher_of_cron_outlasts_a_scan_that_empties_the_list(
@@ -271,7 +271,7 @@ def test_launcher_of_cron_outlasts_a_scan_that_empties_the_list(
     runs = machine.write_minutely_jobs(2)
     machine.follow(lambda: machine.unstarted(runs) if machine.elapsed_s in (3, 9) else [])
     assert [second for _, _, second in machine.starts] == [3, 9]
-    assert machine.elapsed_s == 9 + launcher.SCAN_TIMEOUT_NS / clock.SECOND_NS
+    assert machine.elapsed_s == 9 + launcher.SCAN_TIMEOUT_NS / SECOND_NS
 
 
 def test_launcher_stops_when_the_agent_is_unreachable(machine: Machine) -> None:
@@ -403,7 +403,7 @@ def test_root_starts_the_run_if_the_user_withdraws_a_simultaneous_stamp(
     user_stamp(machine).parent.mkdir(parents=True)
     user_stamp(machine).touch()
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(stamps, "WITHDRAWAL_TIMEOUT_NS", clock.MINUTE_NS)
+    monkeypatch.setattr(stamps, "WITHDRAWAL_TIMEOUT_NS", MINUTE_NS)
     monkeypatch.setattr(stamps, "time", type("Time", (), {"sleep": lambda _s: user_stamp(machine).unlink()}))
     assert take_stamp("backup", "default", TICK_MS, "nobody")
 

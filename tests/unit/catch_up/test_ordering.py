@@ -2,8 +2,8 @@
 
 import pytest
 
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.catch_up.ordering import EarlierRun, blocking_run
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 
 DUMP_MS, UPLOAD_MS = 2 * HOUR_MS, 2 * HOUR_MS + 30 * MINUTE_MS
 NOW_MS, DEADLINE_MS = 4 * HOUR_MS, 8 * HOUR_MS

@@ -9,11 +9,12 @@ import pytest
 
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import MAX_WALL_MS
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.validators import MAX_EXACT_INTEGER
 from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
 from leader.catch_up.owed_lines import OwedLines, Revision, fingerprint, scanned_lines
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule, TimeZone
+from leader.model.schedule import Schedule, TimeZone
 from leader.records.table import ReplicatedRecordTable
 
 TICK_MS = 20_000 * DAY_MS

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.run_cache import RunCache
 from leader.claims.runs import ClaimScheduledRun, RunOperationResult, RunOperationVerdict, TickOperation
 from leader.claims.tick_claim import (
@@ -11,7 +12,6 @@ from leader.claims.tick_claim import (
     ScheduledRunClaimer,
 )
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.model.runs import RunRecord, RunState
 
@@ -43,7 +43,7 @@ class ClaimDriver:
         now_ms: int = 0,
         lists: tuple[tuple[str, ...], ...] = (NAMES,),
     ) -> None:
-        self.now = now_ms * NS_PER_MS
+        self.now = now_ms * MILLISECOND_NS
         self.holder = HOLDER if leads else None
         self.quorum = JointQuorum(lists)
         self.answering = frozenset(self.quorum.instances)
@@ -96,5 +96,5 @@ class ClaimDriver:
 
     def pass_ms(self, milliseconds: int) -> list[PerServerRunOperation]:
         """Advance time, and return the requests that are then due."""
-        self.now += milliseconds * NS_PER_MS
+        self.now += milliseconds * MILLISECOND_NS
         return self.step()

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.claims.run_tracker import RECONNECT_TIMEOUT_NS, JobRunTracker
 from leader.model.runs import RunRecord, RunState
 from tests.unit.claims.test_coordinator import NAMES, FakeJobWorker, make_coordinator
@@ -28,7 +29,7 @@ async def test_polling_run_is_interrupted_only_after_its_polls_stop(
     monkeypatch.setattr(clock, "now_ns", lambda: now)
     for _ in range(20):
         tracker.on_poll(RUN, LIMIT)
-        now += clock.SECOND_NS
+        now += SECOND_NS
         tracker._check_runs()
     assert (tracker.connected_runs(), tracker.unconnected("default")) == ([RUN], set())
     assert f"limit of {LIMIT} connections" in tracker.connection_limit_warning()

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
-from leader.election.rules.events import NS_PER_MS
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 HOUR_MS = 3_600_000
@@ -23,7 +23,7 @@ def call_time_ms(cache: RunCache, nonce: str = "x") -> int:
     """Return the run's call time in milliseconds on this host's clock."""
     known = cache.find(run(nonce))
     assert known is not None
-    return known.since // NS_PER_MS
+    return known.since // MILLISECOND_NS
 
 
 @pytest.fixture
@@ -35,40 +35,40 @@ def cache():
 def test_run_call_time_comes_from_each_servers_first_reply(cache):
     """If a server's clock is changed afterwards, the different age that it reports is ignored."""
     for name in "123":
-        cache.on_reply(name, [run(age_ms=10)], 100 * NS_PER_MS)
+        cache.on_reply(name, [run(age_ms=10)], 100 * MILLISECOND_NS)
     for name in "12":
-        cache.on_reply(name, [run(age_ms=HOUR_MS)], 200 * NS_PER_MS)
+        cache.on_reply(name, [run(age_ms=HOUR_MS)], 200 * MILLISECOND_NS)
     assert call_time_ms(cache) == 90
 
 
 def test_run_call_time_uses_median_of_server_reports(cache):
     """The run predates the agent, and one wrong clock out of three does not change its time."""
     for name, age_ms in (("1", 0), ("2", HOUR_MS), ("3", HOUR_MS + 5)):
-        cache.on_reply(name, [run(age_ms=age_ms)], 2 * HOUR_MS * NS_PER_MS)
+        cache.on_reply(name, [run(age_ms=age_ms)], 2 * HOUR_MS * MILLISECOND_NS)
     assert call_time_ms(cache) == HOUR_MS
 
 
 def test_run_call_time_prefers_reply_to_notification(cache):
     """A notification may have been delayed."""
-    cache.on_published(run(), 90 * NS_PER_MS)
+    cache.on_published(run(), 90 * MILLISECOND_NS)
     assert call_time_ms(cache) == 90
-    cache.on_reply("1", [run(age_ms=80)], 100 * NS_PER_MS)
-    cache.on_published(run(), 120 * NS_PER_MS)
+    cache.on_reply("1", [run(age_ms=80)], 100 * MILLISECOND_NS)
+    cache.on_published(run(), 120 * MILLISECOND_NS)
     assert call_time_ms(cache) == 20
 
 
 def test_run_call_time_is_never_after_its_first_notification(cache):
     """The only server's clock is set back before the first request."""
-    cache.on_published(run(), 90 * NS_PER_MS)
-    cache.on_reply("1", [run(age_ms=-40_000)], 50_000 * NS_PER_MS)
+    cache.on_published(run(), 90 * MILLISECOND_NS)
+    cache.on_reply("1", [run(age_ms=-40_000)], 50_000 * MILLISECOND_NS)
     assert call_time_ms(cache) == 90
 
 
 def test_own_run_call_time_ignores_server_reports(cache):
     """A node knows the time of its own call."""
-    cache.on_reply("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * NS_PER_MS)
-    cache.add_own(run(), 5 * NS_PER_MS)
-    cache.on_reply("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * NS_PER_MS)
+    cache.on_reply("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * MILLISECOND_NS)
+    cache.add_own(run(), 5 * MILLISECOND_NS)
+    cache.on_reply("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * MILLISECOND_NS)
     assert call_time_ms(cache) == 5
 
 
@@ -115,7 +115,7 @@ def test_run_evicted_by_later_runs_is_not_rewritten(cache, later_state):
         for n in range(MAX_STORED_RUNS + 1)
     ]
     for record in runs:
-        cache.add_own(record, record.tick_ms * NS_PER_MS)
+        cache.add_own(record, record.tick_ms * MILLISECOND_NS)
     assert cache.runs_to_rewrite("a", runs[1:]) == []
     assert runs[0] in [known.run for known in cache.runs_to_rewrite("a", runs[2:])]
 
@@ -124,8 +124,8 @@ def test_run_evicted_by_later_runs_is_not_rewritten(cache, later_state):
 def test_one_wrong_clock_does_not_prevent_run_rewrite(cache, own_tick_ms, own_since_ms):
     """The stored runs look later by either the callers' clocks or the servers' clocks."""
     stored = [replace(run(str(n), RunState.DONE), tick_ms=2000) for n in range(MAX_STORED_RUNS)]
-    cache.on_reply("1", stored, 2000 * NS_PER_MS)
-    cache.add_own(replace(run("own", RunState.DONE), tick_ms=own_tick_ms), own_since_ms * NS_PER_MS)
+    cache.on_reply("1", stored, 2000 * MILLISECOND_NS)
+    cache.add_own(replace(run("own", RunState.DONE), tick_ms=own_tick_ms), own_since_ms * MILLISECOND_NS)
     assert [known.run.nonce for known in cache.runs_to_rewrite("a", stored)] == ["own"]
 
 

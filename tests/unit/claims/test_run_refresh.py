@@ -6,7 +6,8 @@ from dataclasses import replace
 import pytest
 
 from leader.base import clock
-from leader.base.clock import MINUTE_NS, SECOND_NS, now_ns, wall_ms
+from leader.base.clock import now_ns, wall_ms
+from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.claims.redis_calls import call_jobs
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import JOBS_PER_REQUEST, ChangedRunFetcher, RunCacheRefreshSchedule

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.claims.run_cache import MAX_CACHED_RUNS
 from leader.claims.runs import (
     ClaimScheduledRun,
@@ -14,7 +15,6 @@ from leader.claims.runs import (
 from leader.claims.tick_claim import (
     JobClaimDecision,
 )
-from leader.election.rules.events import NS_PER_MS
 from leader.model.gap import default_wait_ms
 from leader.model.runs import RunRecord, RunState
 from tests.unit.claims.claim_driver import (
@@ -102,7 +102,7 @@ def test_follower_reads_runs_immediately_and_then_every_heartbeat() -> None:
     driver = ClaimDriver(claim_request(), leads=False)
     assert [type(request.operation) for request in driver.step()] == [ReadRuns] * 3
     assert driver.answer(NAMES, RunOperationVerdict.SEEN) == []
-    assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 3
+    assert driver.claimer.wake_at == LEASE_MS * MILLISECOND_NS // 3
     assert len(driver.pass_ms(3334)) == 3
 
 
@@ -198,7 +198,7 @@ def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDe
     """A late claim does not affect the next tick, and still belongs to its own tick."""
     driver = reading_follower()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
-    driver.now += 18_000 * NS_PER_MS
+    driver.now += 18_000 * MILLISECOND_NS
     driver.holder = HOLDER
     requests = driver.confirm()
     assert requests
@@ -212,7 +212,9 @@ def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDe
 
 def test_retried_call_keeps_its_original_call_time() -> None:
     """The agent was restarted in between. The claim's age counts from the first request."""
-    driver = ClaimDriver(replace(claim_request(), called_at=6_000 * NS_PER_MS), leads=True, now_ms=10_000)
+    driver = ClaimDriver(
+        replace(claim_request(), called_at=6_000 * MILLISECOND_NS), leads=True, now_ms=10_000
+    )
     (request, *_) = driver.confirm()
     assert isinstance(request.operation, ClaimScheduledRun)
     assert request.operation.run.age_ms == 4_000
@@ -358,7 +360,7 @@ def test_server_that_fails_instantly_is_retried_after_a_delay() -> None:
     driver = reading_follower()
     driver.answer("12", RunOperationVerdict.SEEN)
     assert driver.time_out("3") == []
-    assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 30
+    assert driver.claimer.wake_at == LEASE_MS * MILLISECOND_NS // 30
     assert [request.instance for request in driver.pass_ms(334)] == ["3"]
 
 
@@ -397,7 +399,7 @@ def test_no_overlap_call_is_skipped_at_once_without_a_doubt_or_a_wait(
 ) -> None:
     """A run that began after its node had returned is really running."""
     driver = ClaimDriver(claim_request(overlaps=False, wait_ms=wait_ms), leads=leads)
-    driver.returned = {"b": absent_s * 1000 * NS_PER_MS}
+    driver.returned = {"b": absent_s * 1000 * MILLISECOND_NS}
     driver.step()
     verdict = RunOperationVerdict.HOLDER if leads else RunOperationVerdict.SEEN
     driver.answer(NAMES, verdict, other_run(before_ms=100_000))

@@ -9,12 +9,12 @@ from leader.api import client
 from leader.base.clock import now_ns
 from leader.cli.main import main
 
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 
 
 def hang(_path: str, _target: str, deadline_ns: int, _body: bytes) -> NoReturn:
     """Simulate a request that times out, and check that its timeout is at most 200 ms."""
-    assert deadline_ns - now_ns() <= 200 * NS_PER_MS
+    assert deadline_ns - now_ns() <= 200 * MILLISECOND_NS
     raise TimeoutError
 
 

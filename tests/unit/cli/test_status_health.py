@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from leader.api.queries import ReadOnlyAgentClient
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.base.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, StallOrClockJumpView
 from leader.base.steps import Steps
 from leader.cli.main import main

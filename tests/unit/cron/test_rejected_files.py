@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
 from leader.cron.scanner import CrontabScanner

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.capacity import MAX_LINES
+from leader.base.durations import HOUR_MS
 from leader.cron import scanner
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.host import local_host
@@ -19,7 +20,7 @@ from leader.doctor.crontab import critical_problems
 from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.jobs.line_name import job_name_for_line
 from leader.model.inventory import CrontabInventory, CrontabIssue
-from leader.model.schedule import HOUR_MS, UTC
+from leader.model.schedule import UTC
 from tests.support.inventories import CrontabTree
 
 JOBS, SPOOL = "/etc/cron.d/jobs", "/var/spool/cron/crontabs"

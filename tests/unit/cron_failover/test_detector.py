@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations
 from leader.cron_failover.waiting_calls import CallAnnouncement, WaitingCall

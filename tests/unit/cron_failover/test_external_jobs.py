@@ -1,6 +1,6 @@
 """A job outside the crontabs counts only while it recurs."""
 
-from leader.base.clock import MINUTE_NS
+from leader.base.durations import MINUTE_NS
 from leader.cron_failover.external_jobs import (
     MAX_CALLERS,
     MAX_EXPIRY_NS,

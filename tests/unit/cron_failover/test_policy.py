@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import CandidateNode

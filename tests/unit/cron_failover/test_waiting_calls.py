@@ -6,6 +6,7 @@ import pytest
 
 from leader.base.capacity import MAX_JOBS
 from leader.base.clock import MAX_WALL_MS
+from leader.base.durations import MINUTE_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.call_pattern import JobCallPattern
@@ -22,7 +23,6 @@ from leader.cron_failover.wire import decode_calls, encode_calls
 from leader.membership.cron_fields import decode_readiness, encode_readiness
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import MINUTE_MS
 from leader.redis_client.connection import MAX_MESSAGE_BYTES
 
 

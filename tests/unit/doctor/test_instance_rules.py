@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import DAY_MS, MILLISECOND_NS
 from leader.doctor import DoctorFinding
 from leader.doctor.instances import (
     QuorumProbeResults,
@@ -13,9 +14,7 @@ from leader.doctor.instances import (
 )
 from leader.doctor.probe import RedisClockOffset, RedisProbeResult
 from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
-from leader.model.schedule import DAY_MS
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisProblem
 
@@ -28,8 +27,8 @@ def healthy_probe(name: str, **more: object) -> RedisProbeResult:
     values: dict[str, object] = {
         "server": "Redis 7.2.4",
         "process": f"{name}:x",
-        "connect_ns": NS_PER_MS,
-        "heartbeats_ns": (NS_PER_MS,),
+        "connect_ns": MILLISECOND_NS,
+        "heartbeats_ns": (MILLISECOND_NS,),
         "clocks": (RedisClockOffset(0, 1), RedisClockOffset(0, 1)),
     }
     return RedisProbeResult(name, f"redis://{name}:6379/0", "default", **(values | more))
@@ -82,8 +81,12 @@ def test_healthy_instances_give_no_findings() -> None:
             "instance-clock-jump",
             "nothing else that sets the clock",
         ),
-        ({"connect_ns": 12_000 * NS_PER_MS}, "instance-slow", "the lease to 12s or more"),
-        ({"heartbeats_ns": (NS_PER_MS, 600 * NS_PER_MS)}, "instance-slow", "the lease to 12s or more"),
+        ({"connect_ns": 12_000 * MILLISECOND_NS}, "instance-slow", "the lease to 12s or more"),
+        (
+            {"heartbeats_ns": (MILLISECOND_NS, 600 * MILLISECOND_NS)},
+            "instance-slow",
+            "the lease to 12s or more",
+        ),
         ({"certificate_expiry_ms": NOW_MS + 3 * DAY_MS}, "instance-certificate", "renew it there"),
         ({"server": "Redis 5.0.14"}, "instance-old", "install a later version"),
         ({"info": {"latest_fork_usec": "1500000"}}, "instance-fork", "turn saving off there"),
@@ -117,9 +120,15 @@ def test_same_offset_on_all_servers_is_blamed_on_host_clock() -> None:
 def test_min_lease_allows_for_connect_or_two_heartbeats() -> None:
     """Two heartbeats must fit into a tenth of the lease, and connecting into a whole one."""
     assert (
-        min_lease_ms(healthy_probe("r1", connect_ns=300 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 300
+        min_lease_ms(
+            healthy_probe("r1", connect_ns=300 * MILLISECOND_NS, heartbeats_ns=(9 * MILLISECOND_NS,))
+        )
+        == 300
     )
-    assert min_lease_ms(healthy_probe("r1", connect_ns=90 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 180
+    assert (
+        min_lease_ms(healthy_probe("r1", connect_ns=90 * MILLISECOND_NS, heartbeats_ns=(9 * MILLISECOND_NS,)))
+        == 180
+    )
 
 
 def test_latency_summary_has_no_figures_without_responses() -> None:

@@ -4,8 +4,9 @@ from typing import NamedTuple
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.freeze_detector import ClockReadings, FreezeOrClockJump, detect_stalls, read_clocks
-from leader.election.rules.events import NS_PER_MS, LeadershipEndCause
+from leader.election.rules.events import LeadershipEndCause
 
 PAUSE_MS = 1000
 LEASE_MS = 10_000
@@ -43,11 +44,11 @@ def test_freeze_suspend_and_clock_jump_are_detected_from_elapsed_times(
     """With a 10 s lease, a delay of 2.5 s is a freeze. One of 4.2 s, or a jump of 1 s, forces a step-down."""
     before = ClockReadings(5_000_000_000, 3_000_000_000, 1_790_000_000_000_000_000)
     after = ClockReadings(
-        before.boot + passed.boot * NS_PER_MS,
-        before.monotonic + passed.monotonic * NS_PER_MS,
-        before.wall + passed.wall * NS_PER_MS,
+        before.boot + passed.boot * MILLISECOND_NS,
+        before.monotonic + passed.monotonic * MILLISECOND_NS,
+        before.wall + passed.wall * MILLISECOND_NS,
     )
-    found = detect_stalls(before, after, PAUSE_MS * NS_PER_MS, LEASE_MS * NS_PER_MS)
+    found = detect_stalls(before, after, PAUSE_MS * MILLISECOND_NS, LEASE_MS * MILLISECOND_NS)
     assert [(stall.kind, stall.duration_ms, stall.forces_step_down) for stall in found] == stalls
 
 
@@ -56,7 +57,7 @@ def test_freeze_suspend_and_clock_jump_are_detected_from_elapsed_times(
 def test_slewed_clock_is_not_reported_as_jump(passed_ms: int, rate: float) -> None:
     """This holds for any duration, up to chrony's maximum slew rate of 83,333 ppm in either direction."""
     before = ClockReadings(0, 0, 0)
-    passed = passed_ms * NS_PER_MS
+    passed = passed_ms * MILLISECOND_NS
     after = ClockReadings(passed, passed, passed + round(passed * rate))
     assert not [
         stall for stall in detect_stalls(before, after, passed, 10**9) if stall.kind == "clock-jumped"

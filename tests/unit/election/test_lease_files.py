@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.election.lease_files import (
     LeaseDeadline,
     LeaseFileWriter,
@@ -18,12 +19,11 @@ from leader.election.lease_files import (
     lease_directory,
     process_marker,
 )
-from leader.election.rules.events import NS_PER_MS
 from leader.errors import ConfigurationError
 from tests.support.processes import running
 
-LEASE_NS = 10_000 * NS_PER_MS
-FIRST_DEADLINE_NS = 9_000 * NS_PER_MS
+LEASE_NS = 10_000 * MILLISECOND_NS
+FIRST_DEADLINE_NS = 9_000 * MILLISECOND_NS
 
 
 class LeaseFileHarness:
@@ -38,7 +38,7 @@ class LeaseFileHarness:
     def publish(self, later_ms: int = 0, *, term: int = 7, election: str = "default") -> None:
         """Publish a deadline that is `later_ms` after the first one."""
         self.leases.publish(
-            {election: LeaseDeadline(term, self.began + FIRST_DEADLINE_NS + later_ms * NS_PER_MS)}
+            {election: LeaseDeadline(term, self.began + FIRST_DEADLINE_NS + later_ms * MILLISECOND_NS)}
         )
 
     def name_fields(self, election: str = "default") -> list[str]:
@@ -71,7 +71,7 @@ def test_lease_file_name_contains_election_term_node_and_deadline(tmp_path: Path
     election, term, node, since, until, thread, marker = harness.name_fields()
     assert (election, term, node) == ("default", "7", "web-1")
     assert 0 <= clock.now_ns() // 10_000_000 - int(since) < 1000
-    assert int(until) == (harness.began + FIRST_DEADLINE_NS - 10 * NS_PER_MS) // 10_000_000
+    assert int(until) == (harness.began + FIRST_DEADLINE_NS - 10 * MILLISECOND_NS) // 10_000_000
     assert f"{thread}:{marker}" == process_marker()
     assert harness.directory.stat().st_mode & 0o777 == 0o755
 
@@ -200,14 +200,14 @@ def test_clocks_agree_within_two_uptime_ticks(
 ) -> None:
     """One tick covers the resolution of /proc/uptime, and one the time to read it."""
     monkeypatch.setattr(clock, "now_ns", lambda: 5_000_000_000)
-    monkeypatch.setattr(clock, "uptime_ns", lambda: 5_000_000_000 + ahead_ms * NS_PER_MS)
+    monkeypatch.setattr(clock, "uptime_ns", lambda: 5_000_000_000 + ahead_ms * MILLISECOND_NS)
     assert clocks_agree() is agrees
 
 
 def test_proc_uptime_matches_boot_clock() -> None:
     """Its resolution is 10 ms."""
     before = clock.now_ns()
-    assert before - 10 * NS_PER_MS <= clock.uptime_ns() <= clock.now_ns()
+    assert before - 10 * MILLISECOND_NS <= clock.uptime_ns() <= clock.now_ns()
 
 
 def failing(name: str, when: Callable[[str], bool]) -> Callable[..., object]:

@@ -3,6 +3,7 @@
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.election.shutdown import HandoverBlockingJobs
 from tests.support.polling import eventually
 
@@ -66,7 +67,7 @@ def test_new_term_does_not_inherit_stop_request_of_previous_term() -> None:
 async def test_handover_after_restart_waits_for_jobs_to_reconnect(monkeypatch: pytest.MonkeyPatch) -> None:
     """After a restart with a resumable leadership, a missing job may simply not have reconnected yet."""
     now = clock.now_ns()
-    deadline = now + clock.MILLISECOND_NS
+    deadline = now + MILLISECOND_NS
     guards, ended = make_guards(reconnect_deadline=deadline)
     with monkeypatch.context() as frozen:
         frozen.setattr(clock, "now_ns", lambda: now)

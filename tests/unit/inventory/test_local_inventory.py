@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.load import from_document
 from leader.cron.daemon import CronDaemonMonitor, CronDaemonObservation
@@ -21,7 +22,7 @@ def inventory(tmp_path, monkeypatch):
     """Return the inventory of the crontabs below `tmp_path`, before its first scan."""
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
-    heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
+    heartbeats = RedisHeartbeatSchedule(clock.now_ns(), SECOND_NS)
     return local_inventory.LocalCrontabInventory(config, tmp_path / "leader.sock", heartbeats, tmp_path)
 
 

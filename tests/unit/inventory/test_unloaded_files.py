@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
+from leader.base.durations import HOUR_MS, MINUTE_MS, SECOND_NS
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.steps import run_at_once
 from leader.cli.scan import scan as scan_in_process
@@ -35,7 +36,7 @@ from leader.model.inventory import (
     GuardedCrontabLine,
 )
 from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot, NodeCronStatus
-from leader.model.schedule import HOUR_MS, MINUTE_MS, TimeZone
+from leader.model.schedule import TimeZone
 from tests.support.inventories import CrontabTree
 from tests.support.polling import until
 from tests.support.reloads import FIXED_MTIME, ReloadScans, swap_link
@@ -276,7 +277,7 @@ async def test_agent_publishes_a_changed_command_until_cron_restarts(
         os.utime(tree.write(text), FIXED_MTIME)
 
     async def doctor_findings() -> list:
-        heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
+        heartbeats = RedisHeartbeatSchedule(clock.now_ns(), SECOND_NS)
         local = LocalCrontabInventory(config, socket, heartbeats, tmp_path)
         await local._refresh(tmp_path)
         assert decode_inventory(local.text) == local.current.inventory

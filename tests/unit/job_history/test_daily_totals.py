@@ -4,13 +4,13 @@ import random
 
 import pytest
 
+from leader.base.durations import DAY_MS
 from leader.job_history.daily_totals import MAX_STORED_DAYS, DayTotals, JobDailyTotals
 from leader.job_history.trend_file import decode_totals, encode_totals
 from leader.model.gap import late_nonce_prefix
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import TREND_DAYS, JobDayView
 from leader.model.runs import MAX_STORED_RUNS
-from leader.model.schedule import DAY_MS
 
 KEY = "report", "default"
 DAY = 20_000

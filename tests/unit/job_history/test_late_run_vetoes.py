@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import DAY_MS, HOUR_MS
 from leader.claims.tick_claim import JobClaimRequest
 from leader.job_history.store import JobHistoryStore
 from leader.model.gap import DEFAULT_GAP_MS, late_nonce_prefix
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import RunRecord, RunState
-from leader.model.schedule import DAY_MS, HOUR_MS
 from tests.support.fake_job_history import history_in_memory
 
 KEY, TICK_MS = ("backup", "default"), 20_000 * DAY_MS

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.claims.tick_claim import JobClaimRequest
 from leader.job_history.recent_runs import RecentRunDisplay
@@ -14,7 +15,6 @@ from leader.job_history.store import JobHistoryStore
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JOB_EXPIRY_MS
 from leader.model.runs import SKIPPED, RunRecord, RunState
-from leader.model.schedule import MINUTE_MS
 from tests.support.fake_job_history import history_in_memory
 
 KEY, ALIVE = ("pay", "default"), frozenset("a")

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from leader.api.claims import JobInvocation, exchange, read_head
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import JobView, RunView
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually

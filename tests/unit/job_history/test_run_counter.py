@@ -2,7 +2,7 @@
 
 from leader.base.capacity import MAX_JOBS
 from leader.base.clock import now_ns
-from leader.election.rules.events import NS_PER_MS
+from leader.base.durations import MILLISECOND_NS
 from leader.job_history.run_counter import COUNTED_STATES, MAX_COUNTED_RUNS, RunOutcomeCounter
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
@@ -31,8 +31,8 @@ def test_old_run_from_lagging_server_is_not_counted_twice() -> None:
     counter, began = RunOutcomeCounter(), now_ns()
     for number in range(2 * MAX_STORED_RUNS):
         state = RunState.DONE if number else RunState.RUNNING
-        counter.count([run(str(number), state)], began + number * NS_PER_MS)
-    now = began + 2 * MAX_STORED_RUNS * NS_PER_MS
+        counter.count([run(str(number), state)], began + number * MILLISECOND_NS)
+    now = began + 2 * MAX_STORED_RUNS * MILLISECOND_NS
     for _ in range(3):
         counter.count([run("0", RunState.FAILED, age_ms=20), run("1", RunState.DONE, age_ms=19)], now)
     assert nonzero_counts(counter) == {"done": 2 * MAX_STORED_RUNS - 1, "failed": 1}

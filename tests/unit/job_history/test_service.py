@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MINUTE_MS
 from leader.job_history.service import JobManagementService
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import RunRecord, RunState
-from leader.model.schedule import MINUTE_MS
 from leader.server.peers import PeerCredentials
 from tests.unit.agent.offline_agent import offline_agent
 

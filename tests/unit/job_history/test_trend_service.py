@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from leader.base.clock import wall_ms
+from leader.base.durations import MINUTE_MS
 from leader.job_history import trend_service
 from leader.job_history.daily_totals import JobDailyTotals
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.trend_file import JobTrendFile, decode_totals
 from leader.job_history.trend_service import JobTrendService
 from leader.model.job_history import JOB_EXPIRY_MS, JobHistoryEntry
-from leader.model.schedule import MINUTE_MS
 from tests.support.fake_job_history import history_in_memory
 
 KEY = "report", "default"

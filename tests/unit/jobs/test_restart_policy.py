@@ -3,7 +3,7 @@
 import pytest
 
 from leader.api.lease_policy import NEVER_NS
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.jobs.restart_policy import ServiceRestartPolicy
 from leader.model.services import FailingMark, ServiceState
 

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.jobs.lease import REPORT_AFTER_NS
 from leader.jobs.restart_policy import ServiceRestartPolicy
 from leader.jobs.service_lock import ServiceLock

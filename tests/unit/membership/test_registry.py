@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.election.rules.events import NS_PER_MS
 from leader.membership.entry import MAX_PATH_CHARS, MAX_PRIORITY, NodeRegistryEntry, decode, encode
 from leader.membership.reader import MAX_NODES, read_index
 from leader.membership.registry import NodeRegistry
 from leader.node.own_entry import stable_seconds
 
-SECOND = 1_000 * NS_PER_MS
+SECOND = 1_000 * MILLISECOND_NS
 MEGABYTE = 2**20
 ENTRY = NodeRegistryEntry(
     node="b",

@@ -14,6 +14,7 @@ from leader.agent import supervisor
 from leader.agent.agent import Agent
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MINUTE_MS, SECOND_NS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.steps import run_at_once
 from leader.claims.runs import ReportRunOutcome
@@ -29,7 +30,6 @@ from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
-from leader.model.schedule import MINUTE_MS
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
 from tests.unit.agent.offline_agent import offline_agent
@@ -226,7 +226,7 @@ async def test_miss_is_recorded_if_responding_servers_return_no_claims(
     monkeypatch.setattr(UnconfirmedMissQueue, "_read_history", READ_HISTORY)
     monkeypatch.setattr(RedisElectionWorker, "is_responding", is_responding)
     monkeypatch.setattr(call_queue, "SYNC_TIMEOUT_S", 0)
-    monkeypatch.setattr(call_queue, "REFRESH_TIMEOUT_NS", -clock.SECOND_NS)  # offsets the 1 s lease
+    monkeypatch.setattr(call_queue, "REFRESH_TIMEOUT_NS", -SECOND_NS)  # offsets the 1 s lease
     async with running_agent(tmp_path) as agent:
         monkeypatch.setattr(agent.jobs.runs, "refresh", refresh)
         assert agent._hold_miss(miss("timer", term=7))

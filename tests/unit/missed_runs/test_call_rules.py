@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
 from leader.missed_runs.schedule_check import DRIFT_PERIOD_MS
@@ -11,7 +12,7 @@ from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
-from leader.model.schedule import HOUR_MS, MINUTE_MS, TimeZone
+from leader.model.schedule import TimeZone
 from leader.problems.problem_rules import find_problems
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 from tests.unit.alerts.test_engine import NIGHT, SYNC, sent

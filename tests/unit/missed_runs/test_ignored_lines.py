@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.cron_failover.call_pattern import JobCallPattern
 from leader.cron_failover.waiting_calls import SharedCallRule, WaitingCall
 from leader.job_history.records import record_key
 from leader.model.inventory import DRIFT_MINUTES
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 from tests.simulation.alert_cluster import CronEntry
 from tests.support.broken_crontabs import (
     SECOND_SHELL,

@@ -9,6 +9,7 @@ import pytest
 
 from leader.base import clock
 from leader.base.capacity import MAX_LINES
+from leader.base.durations import DAY_MS, SECOND_NS
 from leader.election.rules.events import LeadershipEndCause
 from leader.missed_runs import service
 from leader.missed_runs.gaps import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_uncertain_runs
@@ -17,7 +18,7 @@ from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEM
 from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot, NodeCronStatus
-from leader.model.schedule import DAY_MS, Schedule
+from leader.model.schedule import Schedule
 from leader.records.table import ReplicatedRecordTable
 
 START_MS = 20_000 * DAY_MS
@@ -76,7 +77,7 @@ class VirtualCluster:
             nodes_without=lambda _feature: self.older_agents,
             alive=lambda: self.alive,
         )
-        elector = SimpleNamespace(role_since=round(since_s * clock.SECOND_NS))
+        elector = SimpleNamespace(role_since=round(since_s * SECOND_NS))
         recorder = service.PossiblyMissedRunRecorder(
             config,
             self._directory,
@@ -115,7 +116,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> VirtualCluster:
     cluster = VirtualCluster(tmp_path)
     monkeypatch.setattr(service, "find_uncertain_runs", cluster.find_uncertain_runs)
     monkeypatch.setattr(clock, "wall_ms", lambda: at_ms(cluster.now_s))
-    monkeypatch.setattr(clock, "now_ns", lambda: round(cluster.now_s * clock.SECOND_NS))
+    monkeypatch.setattr(clock, "now_ns", lambda: round(cluster.now_s * SECOND_NS))
     return cluster
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from leader.base import clock
 from leader.base.capacity import MAX_LINES
+from leader.base.durations import HOUR_MS, MILLISECOND_NS, MINUTE_MS, SECOND_MS, SECOND_NS
 from leader.base.steps import run_at_once
 from leader.config.load import from_document
 from leader.cron.dialects import DEBIAN
@@ -21,7 +22,7 @@ from leader.missed_runs.schedule_check import MissedRunCheckpoint
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue
 from leader.model.job_history import UNKNOWN_GAP_MS, JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.schedule import HOUR_MS, MINUTE_MS, UTC
+from leader.model.schedule import UTC
 from leader.records.table import ReplicatedRecordTable
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 from tests.support.inventories import CrontabTree
@@ -145,13 +146,13 @@ def test_clock_step_hides_only_runs_that_it_jumped_over(
     outage(cluster, outage_hours)
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
     with monkeypatch.context() as patch:
-        patch.setattr(clock, "wall_ns", lambda: cluster.now_ms * clock.MILLISECOND_NS)
+        patch.setattr(clock, "wall_ns", lambda: cluster.now_ms * MILLISECOND_NS)
         patch.setattr(clock, "monotonic_ns", lambda: 0)
         patch.setattr(clock, "now_ns", lambda: 0)
-        heartbeats = SimpleNamespace(interval_ns=clock.SECOND_NS)
+        heartbeats = SimpleNamespace(interval_ns=SECOND_NS)
         local = LocalCrontabInventory(config, Path(HOST.socket), heartbeats, Path("/nonexistent"))
-        cluster.now_ms += (step_s + suspend_s) * clock.SECOND_MS
-        patch.setattr(clock, "now_ns", lambda: suspend_s * clock.SECOND_NS)
+        cluster.now_ms += (step_s + suspend_s) * SECOND_MS
+        patch.setattr(clock, "now_ns", lambda: suspend_s * SECOND_NS)
         local._check_clock()
     status = local.current.status
     assert status.any_step_ms == cluster.now_ms

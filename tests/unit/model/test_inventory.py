@@ -9,13 +9,14 @@ from random import Random
 
 import pytest
 
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.inventory.routes import inventory_document
 from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.membership.cron_fields import read_cron_status
 from leader.model.inventory import CrontabInventory, CrontabIssue, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
-from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule, TimeZone
+from leader.model.schedule import Schedule, TimeZone
 from leader.server.http import json_line
 from tests.support.schemas import check
 

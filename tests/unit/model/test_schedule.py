@@ -2,11 +2,11 @@
 
 import pytest
 
+from leader.base.durations import MINUTE_MS
 from leader.cron.dialects import (
     BUSYBOX,
     CRONIE,
     DEBIAN,
-    MINUTE_MS,
     CronSyntaxError,
     parse_schedule,
     schedules_overlap,

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MINUTE_NS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import MAX_NUMBER, NodeRegistryEntry, encode
@@ -78,7 +79,7 @@ def test_live_nodes_are_recorded_only_from_a_current_copy(has_synced, has_majori
     store = SimpleNamespace(
         table=ReplicatedRecordTable, has_synced=has_synced, has_majority=lambda: has_majority
     )
-    recorder = CandidateRecorder(store, registry, 60 * clock.MINUTE_NS)
+    recorder = CandidateRecorder(store, registry, 60 * MINUTE_NS)
     recorder.update()
     assert recorder.known == expected
     recorder.forget("b")

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.snapshot import LeadershipPeriodView
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS
 from leader.membership.entry import PublishedLeadershipEndCause, encode, read_ends
 from leader.membership.reader import MAX_REGISTRATION_CHARS
 from leader.node import history
@@ -19,7 +19,7 @@ from tests.support.polling import eventually, until
 from tests.support.slow_disk import BlockedReplace
 from tests.unit.membership.test_registry import ENTRY
 
-SECOND = 1000 * NS_PER_MS
+SECOND = 1000 * MILLISECOND_NS
 BLIND = LeaseRenewalObservation(blind=True)
 
 

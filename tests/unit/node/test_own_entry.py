@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.node.own_entry import vitals_interval_ns
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import MINUTE_NS
+from leader.base.durations import MINUTE_NS
 from leader.node import vitals
 from tests.support.polling import until
 from tests.support.processes import running

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.durations import HOUR_MS
 from leader.model.cluster_state import ClusterState, NodeConditions
-from leader.model.schedule import HOUR_MS
 from leader.problems.problem_rules import find_problems
 from tests.unit.problems.safeguard_examples import healthy_state, with_view
 

@@ -6,8 +6,8 @@ import pytest
 
 from leader.alerts.records import V4_ALERT_SCHEMA
 from leader.alerts.resolution import find_resolution
+from leader.base.durations import HOUR_MS
 from leader.model.cluster_state import ClusterState, NodeConditions
-from leader.model.schedule import HOUR_MS
 from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node, with_view

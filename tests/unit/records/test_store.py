@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.quorum import JointQuorum
 from leader.errors import Refused
 from leader.records import store as store_module

@@ -15,7 +15,7 @@ import psutil
 import pytest
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.redis_client.connection import MAX_REPLY_BYTES, RedisConnection, execute_blocking
 from leader.redis_client.connector import RedisConnector
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint

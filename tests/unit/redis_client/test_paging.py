@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from leader.base.clock import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS
 from leader.redis_client.backoff import Backoff
 from leader.redis_client.paging import TARGET_DIVISOR, AdaptivePageSize
 

@@ -3,6 +3,7 @@
 import pytest
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.redis_client.client import RedisServerClient
 
 
@@ -10,7 +11,7 @@ from leader.redis_client.client import RedisServerClient
 def test_server_time_is_unknown_after_a_late_reply_or_the_max_age(monkeypatch, delay_ms, age_ms, expected):
     """The request was sent at time 0, with a timeout of 10 ms."""
     client = RedisServerClient("1", "redis://127.0.0.1", cluster="prod", node="a")
-    monkeypatch.setattr(clock, "now_ns", lambda: delay_ms * clock.MILLISECOND_NS)
-    client.record_wall_clock(7000, timeout_ns=10 * clock.MILLISECOND_NS, max_age_ms=500)
-    monkeypatch.setattr(clock, "now_ns", lambda: age_ms * clock.MILLISECOND_NS)
+    monkeypatch.setattr(clock, "now_ns", lambda: delay_ms * MILLISECOND_NS)
+    client.record_wall_clock(7000, timeout_ns=10 * MILLISECOND_NS, max_age_ms=500)
+    monkeypatch.setattr(clock, "now_ns", lambda: age_ms * MILLISECOND_NS)
     assert client.wall_ms() == expected

@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from leader.api.async_transport import fetch
-from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
 from tests.unit.api.fakes import FakeSource, fake_server

@@ -10,7 +10,7 @@ import pytest
 from leader.base import clock
 from leader.server.limits import ConnectionSlotsByClient, FairRequestScheduler, identify_client
 
-NS_PER_MS = 1_000_000
+MILLISECOND_NS = 1_000_000
 
 
 def test_eviction_picks_oldest_connection_of_client_with_most() -> None:
@@ -66,7 +66,7 @@ def busy(scheduler: FairRequestScheduler, client_id: str, done: list[str], left:
 
     def work() -> None:
         done.append(client_id)
-        until = clock.now_ns() + 2 * NS_PER_MS
+        until = clock.now_ns() + 2 * MILLISECOND_NS
         while clock.now_ns() < until:
             pass
         if left > 1:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 from leader.election.rules.drains import DrainPhase
 from leader.election.rules.events import CandidateNode
 from leader.model.services import FailingMark, ServiceMoveBlockReason, ServiceReport, ServiceState

@@ -18,6 +18,7 @@ from leader.agent.status_routes import register_verdict_route
 from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.messages import build_message
 from leader.base import clock
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
 from leader.cli.doctor import format_report
 from leader.membership.registry import NodeRegistry
@@ -28,7 +29,6 @@ from leader.model.inventory import CrontabIssue
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import JobStatusReport
 from leader.model.runs import RunRecord, RunState
-from leader.model.schedule import HOUR_MS, MINUTE_MS
 from leader.model.services import ServiceReport, ServiceState, service_statuses
 from leader.problems.model import EVENT_KINDS, ProblemKind, ProblemReport
 from leader.server.http import HttpRequest

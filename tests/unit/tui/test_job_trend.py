@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from leader.base.durations import DAY_MS
 from leader.model.job_status import JobDayView, JobTrend
-from leader.model.schedule import DAY_MS
 from leader.tui.job_trend import displayed_days, trend_lines, utc_date
 from leader.tui.web.chart import MAX_BAR_PX
 from tests.unit.tui.job_examples import JOBS, SCHEDULED, WALL_MS

@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from leader.base.clock import SECOND_MS, utc_iso
-from leader.model.schedule import MINUTE_MS
+from leader.base.clock import utc_iso
+from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.notifications import AlarmLog
 from tests.virtual.accidents.workload import CANARY, IS_LEADER_JOB, JOBS, due_times_ms, last_due_ms
 

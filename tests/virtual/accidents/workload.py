@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.model.schedule import MINUTE_MS
+from leader.base.durations import MINUTE_MS
 
 GUARD = "SHELL=/usr/bin/leader-once\n"
 CRONTAB = f"""\

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.base.clock import MILLISECOND_NS, utc_iso
+from leader.base.clock import utc_iso
+from leader.base.durations import MILLISECOND_NS
 from tests.virtual.harness.system import TIME_VARIABLE
 
 VARIABLES = (TIME_VARIABLE, "LEADER_NODE", "LEADER_SUMMARY", "LEADER_TEXT", "LEADER_JOBS")

@@ -15,7 +15,8 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from leader.base.clock import MILLISECOND_NS, SECOND_NS, utc_iso
+from leader.base.clock import utc_iso
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.logs import TextLogFormatter, log
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.node import Settings

@@ -7,7 +7,7 @@ import random
 import selectors
 from weakref import WeakValueDictionary
 
-from leader.base.clock import SECOND_NS
+from leader.base.durations import SECOND_NS
 
 CURRENT_PROCESS = contextvars.ContextVar("process", default=None)
 """The process whose code is running. Its tasks and callbacks inherit it. None for the test itself."""

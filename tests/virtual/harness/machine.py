@@ -12,7 +12,8 @@ from collections.abc import Callable
 from functools import partial
 
 from leader.api.transport import send_request
-from leader.base.clock import MINUTE_NS, SECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS, SECOND_NS
 from tests.support.node import Settings
 from tests.virtual.harness import shell
 from tests.virtual.harness.cron import Cron

@@ -21,6 +21,7 @@ from leader.agent import interpreter, service
 from leader.api.lease_policy import REASON_TIME_LIMIT
 from leader.api.run_reporting import retry_end_report
 from leader.base import clock, files, logs, open_file_limit, paths
+from leader.base.durations import MILLISECOND_NS, SECOND_MS
 from leader.catch_up import launcher
 from leader.cli import crontabs, scan
 from leader.cron import daemon, host, isolation
@@ -88,7 +89,7 @@ def _is_cron_running(monitor: daemon.CronDaemonMonitor) -> bool:
     machine, monitor.daemon = current_process().machine, None
     if machine.cron.is_running:
         cron, now_ms = machine.cron.process, clock.wall_ms()
-        age_ms = (machine.loop.now_ns - cron.started_ns) // clock.MILLISECOND_NS
+        age_ms = (machine.loop.now_ns - cron.started_ns) // MILLISECOND_NS
         monitor.daemon = CronDaemonObservation(cron.pid, now_ms - age_ms, now_ms, start_ticks=cron.pid)
     return machine.cron.is_running
 
@@ -166,12 +167,12 @@ class _JobRunner:
         job = shell.start(argv, environment)
         while job.is_running:
             descriptor = self._connection.maintain()
-            left_ms = (self._policy.ends_by_ns - clock.now_ns()) / clock.MILLISECOND_NS
+            left_ms = (self._policy.ends_by_ns - clock.now_ns()) / MILLISECOND_NS
             if self._connection.is_stop_requested or left_ms <= 0:
                 job.kill_tree()
                 reason = REASON_TIME_LIMIT if left_ms <= 0 else supervisor.REASON_STOP_REQUEST
                 return foreground.JobExitStatus(signal.SIGTERM, reason)
-            wait_readable(descriptor, min(left_ms, self._connection.poll_timeout_ms) / clock.SECOND_MS, job)
+            wait_readable(descriptor, min(left_ms, self._connection.poll_timeout_ms) / SECOND_MS, job)
         return foreground.JobExitStatus(job.result << 8, "")
 
     def has_survivors(self) -> bool:

@@ -8,6 +8,7 @@ import os
 import signal
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.jobs import processes, service_supervisor
 from leader.jobs.foreground import JobExitStatus
 from leader.jobs.supervisor import JobSupervisor
@@ -45,7 +46,7 @@ class SignalPipe:
         self._arrived.set()
 
     def wait_for_termination(self, until_ns: int) -> bool:
-        sleep(max(0, until_ns - clock.now_ns()) / clock.SECOND_NS)
+        sleep(max(0, until_ns - clock.now_ns()) / SECOND_NS)
         return False
 
 
@@ -77,7 +78,7 @@ class LeasedRunner:
         guard, descriptors = self._lease.guard, []
         if self._connection:
             descriptors.append(self._connection.maintain())
-            until_ns = min(until_ns, clock.now_ns() + self._connection.poll_timeout_ms * clock.MILLISECOND_NS)
+            until_ns = min(until_ns, clock.now_ns() + self._connection.poll_timeout_ms * MILLISECOND_NS)
         if guard:
             descriptors.append(guard.fileno())
         if signal.SIGTERM in self._signals.wait(until_ns, *descriptors, process=self._job):

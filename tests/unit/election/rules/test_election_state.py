@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
     MAX_TERM,
     LeaseHolder,
@@ -14,11 +15,11 @@ from leader.election.rules.calls import (
     QuorumCompatibilityKey,
 )
 from leader.election.rules.election_state import TEN_YEARS_MS, ElectionStateTracker
-from leader.election.rules.events import NS_PER_MS, CandidateNode, LeaseReplyReceived
+from leader.election.rules.events import CandidateNode, LeaseReplyReceived
 from leader.election.rules.quorum import JointQuorum
 
 LEASE_MS = 1000
-LEASE_NS = LEASE_MS * NS_PER_MS
+LEASE_NS = LEASE_MS * MILLISECOND_NS
 WALL_MS = 1_790_000_000_000
 CONFIGURATION = QuorumCompatibilityKey(1, "list", LEASE_MS)
 HOLDER = LeaseHolder("b", "b-1", 7)
@@ -140,7 +141,7 @@ def test_claim_is_delayed_only_for_higher_ranked_candidates() -> None:
     """The delay is one step for each candidate that ranks higher."""
     electorate = make_tracker()
     electorate.record_candidates((candidate("b", 200), candidate("c", 50)), 0)
-    assert electorate.claim_delay_ns("default", "a", 100, 0) == 10 * NS_PER_MS
+    assert electorate.claim_delay_ns("default", "a", 100, 0) == 10 * MILLISECOND_NS
     assert electorate.claim_delay_ns("default", "a", 300, 0) == 0
 
 

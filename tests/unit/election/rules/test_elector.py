@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.base.snapshot import ElectionRole
 from leader.election.rules.calls import (
     LeaseHolder,
@@ -19,7 +20,6 @@ from leader.election.rules.calls import (
 )
 from leader.election.rules.elector import Elector, ElectorSettings
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     ElectorEffect,
     ElectorEvent,
@@ -95,7 +95,7 @@ class ElectorFuzzer:
     def step(self) -> list[ElectorEffect]:
         """Deliver one event after a delay: none, up to the wake time, or beyond it."""
         wake = max(0, self.elector.wake_at - self.now)
-        self.now += self.random.choice((0, 0, 1, NS_PER_MS, wake, LEASE_MS * NS_PER_MS // 7))
+        self.now += self.random.choice((0, 0, 1, MILLISECOND_NS, wake, LEASE_MS * MILLISECOND_NS // 7))
         return self.record_effects(self.elector.handle(self.event(), self.now))
 
     def event(self) -> ElectorEvent:

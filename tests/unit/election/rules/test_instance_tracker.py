@@ -5,6 +5,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperationResult,
@@ -15,11 +16,11 @@ from leader.election.rules.calls import (
     ObserveLease,
     ReleaseLease,
 )
-from leader.election.rules.events import NS_PER_MS, LeaseReplyReceived
+from leader.election.rules.events import LeaseReplyReceived
 from leader.election.rules.instance_tracker import MAX_PENDING_CALLS, ServerLeaseTracker
 
 LEASE_MS = 1000
-LEASE_NS = LEASE_MS * NS_PER_MS
+LEASE_NS = LEASE_MS * MILLISECOND_NS
 HOLDER = LeaseHolder("n1", "i1", 7)
 HELD = LeaseRecord("p", LeaseRecordVersion(5, "a"), LeaseState.HELD, 7, HOLDER, LEASE_MS)
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import (
     JointQuorum,
     LeaseGrant,
@@ -38,7 +38,7 @@ def test_two_majorities_always_share_an_instance(instances: int) -> None:
 
 def test_grant_is_valid_for_nine_tenths_of_the_lease() -> None:
     """The remaining tenth allows for clocks that run at different rates."""
-    assert validity_ns(10_000) == 9_000 * NS_PER_MS
+    assert validity_ns(10_000) == 9_000 * MILLISECOND_NS
 
 
 @given(GRANTS)

@@ -7,8 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import NS_PER_MS, CandidateNode, NodeRegistryRead
+from leader.election.rules.events import CandidateNode, NodeRegistryRead
 from leader.election.rules.successors import (
     MAX_RANK_WAIT_NS,
     PreemptionPolicy,
@@ -22,7 +23,7 @@ from leader.election.rules.successors import (
 )
 from tests.rules.driver import LEASE_MS, Driver, held
 
-LEASE_NS = LEASE_MS * NS_PER_MS
+LEASE_NS = LEASE_MS * MILLISECOND_NS
 NODES = [f"n{number}" for number in range(8)]
 
 
@@ -98,8 +99,8 @@ def test_claim_delay_grows_with_rank_and_is_bounded(place: int, round_trip_ns: i
 
 def test_claim_delay_step_is_four_round_trips_and_at_least_10_ms() -> None:
     """This gives the preceding candidate time to win."""
-    assert step_ns(0) == 10 * NS_PER_MS
-    assert step_ns(20 * NS_PER_MS) == 80 * NS_PER_MS
+    assert step_ns(0) == 10 * MILLISECOND_NS
+    assert step_ns(20 * MILLISECOND_NS) == 80 * MILLISECOND_NS
 
 
 @given(st.integers(0, 10**6), st.integers(0, 10**9))
@@ -117,9 +118,9 @@ def choose_successor(to: str | None, *candidates: CandidateNode, seen_ms_ago: in
     """Return the choice of a leader that sees these other nodes."""
     node = Driver()
     node.lead()
-    now = round(node.now_ms * NS_PER_MS)
+    now = round(node.now_ms * MILLISECOND_NS)
     node.handle(
-        NodeRegistryRead(tuple(replace(c, seen_at=now - seen_ms_ago * NS_PER_MS) for c in candidates))
+        NodeRegistryRead(tuple(replace(c, seen_at=now - seen_ms_ago * MILLISECOND_NS) for c in candidates))
     )
     return node.elector.choose_successor(to, now)
 
@@ -184,7 +185,7 @@ def test_follower_refuses_to_choose_successor_and_names_the_leader() -> None:
     assert node.elector.choose_successor("c", 0).refusal == "a does not lead default: b does"
 
 
-DELAY_NS = 30_000 * NS_PER_MS
+DELAY_NS = 30_000 * MILLISECOND_NS
 OWN_HOLDER, SUCCESSOR = LeaseHolder("a", "i", 7), LeaseHolder("b", "i", 8)
 
 
@@ -198,14 +199,14 @@ def policy_after_attempt() -> PreemptionPolicy:
 
 def observe_holder(policy: PreemptionPolicy, holder: LeaseHolder | None, since: int, until: int) -> None:
     """Observe this holder once a second, from `since` to `until`."""
-    for now in range(since, until + 1, 1000 * NS_PER_MS):
+    for now in range(since, until + 1, 1000 * MILLISECOND_NS):
         policy.evaluate_attempt(holder, now)
 
 
 def test_preemption_succeeds_if_successor_still_leads_after_the_delay() -> None:
     """The delay before the next preemption stays the same."""
     policy = policy_after_attempt()
-    observe_holder(policy, SUCCESSOR, 1000 * NS_PER_MS, DELAY_NS)
+    observe_holder(policy, SUCCESSOR, 1000 * MILLISECOND_NS, DELAY_NS)
     observe_holder(policy, LeaseHolder("a", "i", 9), DELAY_NS + 1, DELAY_NS + LEASE_NS)
     assert policy.current_delay_ns == DELAY_NS
 
@@ -213,7 +214,7 @@ def test_preemption_succeeds_if_successor_still_leads_after_the_delay() -> None:
 def test_preemption_fails_if_another_node_leads_before_the_delay_ends() -> None:
     """Each such failure doubles the delay."""
     policy = policy_after_attempt()
-    observe_holder(policy, SUCCESSOR, 1000 * NS_PER_MS, DELAY_NS // 2)
+    observe_holder(policy, SUCCESSOR, 1000 * MILLISECOND_NS, DELAY_NS // 2)
     policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS // 2 + 1)
     assert policy.current_delay_ns == 2 * DELAY_NS
 

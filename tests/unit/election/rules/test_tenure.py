@@ -2,6 +2,7 @@
 
 import pytest
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperation,
@@ -13,7 +14,6 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.tenure import COLLECTING, LeaseTenure, TenureStage
 
@@ -69,7 +69,7 @@ def test_tenure_leads_only_in_leading_stage_and_before_deadline() -> None:
     tenure = make_tenure()
     tenure.grant("x", "px", 10)
     tenure.grant("y", "py", 20)
-    deadline = 10 + 900 * NS_PER_MS
+    deadline = 10 + 900 * MILLISECOND_NS
     assert not tenure.leads(30)
     tenure.enter(TenureStage.LEADING, 30)
     assert tenure.deadline == deadline
