@@ -57,12 +57,12 @@ from leader.problems.model import Problem, ProblemReport
 from leader.problems.problem_rules import report_from_status_in_steps
 from leader.problems.safeguard_rules import without_evidence
 from leader.problems.safeguards import SafeguardReport
+from leader.problems.verdict import Verdict
 from leader.records.store import LOADING_MESSAGE
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
 from leader.service_failover.routes import ServiceRegistrationRoute, register_service_list_route
-from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData
 
 SUGGESTED_PATHS = (

@@ -7,6 +7,7 @@ from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.snapshot import ClusterStatusView
 from leader.base.steps import Steps
 from leader.model.annotations import AnnotationReport
+from leader.problems.verdict import Verdict
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
@@ -20,7 +21,6 @@ from leader.server.http import (
     sliced,
 )
 from leader.server.router import FeatureRoutes, RouteCost
-from leader.tui.verdict import Verdict
 
 
 class StatusRoutes:

@@ -46,13 +46,14 @@ from leader.jobs.options import parse_duration_option
 from leader.membership.entry import decode
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.safeguards import SafeguardState
+from leader.problems.verdict import NagiosCheckSeverity, Verdict, count_problems
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.setup.redis_server import runs_servers
 from leader.setup.services import has_systemd_units
 from leader.tui.formatting import cell
 from leader.tui.safeguards import summarize_states
 from leader.tui.table import OutputPart, StyledText
-from leader.tui.verdict import SEVERITY_COLOURS, NagiosCheckSeverity, Verdict, count_problems, verdict_lines
+from leader.tui.verdict import SEVERITY_COLOURS, verdict_lines
 
 GROUPS = {
     "configuration": "Configuration",

@@ -16,10 +16,10 @@ from leader.cli.status import decode_response, wait_for_verdict
 from leader.config.model import Config, WatchdogMode
 from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
+from leader.problems.verdict import Verdict
 from leader.server.peers import read_peer_credentials
 from leader.setup.services import find_disabled_units
 from leader.tui.decode import read_history
-from leader.tui.verdict import Verdict
 
 
 def collect_agent_facts(agent: Client) -> tuple[AgentDiagnosticData, Verdict | None]:

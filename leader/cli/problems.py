@@ -12,8 +12,8 @@ from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
 from leader.problems.model import ProblemKind, ProblemReport
 from leader.problems.safeguards import Safeguard, SafeguardReport
-from leader.tui.decode import read_agent, read_history, read_job
-from leader.tui.verdict import Verdict
+from leader.problems.verdict import Verdict
+from leader.tui.decode import read_agent, read_history, read_job, read_verdict
 
 TEST_TIMEOUT_NS = 40 * SECOND_NS
 """Longer than the agent's timeout for a notification command."""
@@ -27,7 +27,7 @@ def fetch_verdict(agent: ReadOnlyAgentClient, view: ClusterStatusView, *, refres
     """
     for query in ("?refresh", "") if refresh else ("",):
         with suppress(AgentUnreachable, ValueError):
-            verdict = Verdict.from_json(fetch_document(agent, f"/v1/verdict{query}"))
+            verdict = read_verdict(fetch_document(agent, f"/v1/verdict{query}"))
             return replace(verdict, view=replace(verdict.view, jobs=view.jobs))
     # An older agent has no such route. It has just started if a server has neither responded nor failed.
     is_pending = any(server.answered_ms_ago is None and not server.problem for server in view.instances)

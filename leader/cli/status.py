@@ -15,10 +15,10 @@ from leader.cli.problems import fetch_safeguards, fetch_verdict
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
 from leader.problems.model import ProblemKind
+from leader.problems.verdict import Verdict
 from leader.tui.decode import read_agent, read_history
 from leader.tui.health import evaluate_health
 from leader.tui.table import OutputPart
-from leader.tui.verdict import Verdict
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"

@@ -9,6 +9,7 @@ from dataclasses import fields
 from functools import cache
 from typing import Any, TypeVar, cast
 
+from leader.base.sanitize import printable
 from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
@@ -25,6 +26,7 @@ from leader.base.snapshot import (
     StallOrClockJumpView,
 )
 from leader.problems.model import Problem, ProblemReport
+from leader.problems.verdict import Verdict
 
 Value = TypeVar("Value")
 FieldDecoder = Callable[[Any], object]
@@ -77,6 +79,13 @@ def read_job(document: Mapping[str, Any]) -> JobView:
 def read_problems(document: Mapping[str, Any]) -> ProblemReport:
     """Decode the response of `/v1/problems`; raise ValueError if it is invalid."""
     return _decode_response(ProblemReport, document, "the problems")
+
+
+def read_verdict(document: Mapping[str, Any]) -> Verdict:
+    """Decode the response of `/v1/verdict`; raise ValueError if it is invalid."""
+    view = read_agent(document.get("status", {}))
+    mute, drain = (printable(str(document.get(key, ""))) for key in ("mute", "drain"))
+    return Verdict(view, read_problems(document), bool(document.get("is_pending")), mute, drain)
 
 
 def read_history(document: Mapping[str, Any]) -> LeadershipHistoryView:

@@ -11,7 +11,8 @@ from dataclasses import replace
 
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
-from leader.tui.verdict import NagiosCheckSeverity, Verdict, verdict_sentences
+from leader.problems.verdict import NagiosCheckSeverity, Verdict
+from leader.tui.verdict import verdict_sentences
 
 
 def evaluate_health(verdict: Verdict, *, is_terminal: bool = False) -> tuple[NagiosCheckSeverity, str]:

@@ -6,6 +6,7 @@ from leader.base.snapshot import ClusterStatusView, NodeView
 from leader.model.services import ServiceStatus
 from leader.problems.model import MAX_LISTED_NAMES, ProblemKind, list_names
 from leader.problems.safeguards import SafeguardReport
+from leader.problems.verdict import Verdict
 from leader.tui.formatting import cell, format_age
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
@@ -22,7 +23,7 @@ from leader.tui.status import (
     status_report,
 )
 from leader.tui.table import OutputPart, StyledText
-from leader.tui.verdict import MUTE_STYLE, Verdict, describe_problem, verdict_lines
+from leader.tui.verdict import MUTE_STYLE, describe_problem, verdict_lines, verdict_messages
 
 MIN_JOB_ROWS, MAX_JOB_ROWS = 4, 10
 """The job table shrinks as the list of problems grows, so that the verdict does not scroll away."""
@@ -109,7 +110,7 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator
     """Yield the first jobs, which are the most urgent ones."""
     if not jobs:
         return
-    messages = [message.text for message in verdict.messages()]
+    messages = [message.text for message in verdict_messages(verdict)]
     shown = jobs[: max(MIN_JOB_ROWS, MAX_JOB_ROWS - 2 * len(messages))]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
         shown = jobs

@@ -87,9 +87,8 @@ class JobOperator:
         nodes = crontab.world.nodes.values()
         written = set().union(*(server.model.ledger.written for server in crontab.world.servers.values()))
         previous = [once.nonce for once in crontab.promises.calls.values() if once.tick == tick - 1]
-        latest = (
-            self._time.now - crontab.schedule.gap_ms * MILLISECOND_NS * 21 // 20
-        )  # on the slowest boot clock
+        # This holds on the slowest boot clock.
+        latest = self._time.now - crontab.schedule.gap_ms * MILLISECOND_NS * 21 // 20
         for node in nodes:
             if not isinstance(node.agent, JobHistoryAgent):
                 return

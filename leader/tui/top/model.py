@@ -26,10 +26,10 @@ from leader.model.job_status import JobStatusReport, decode_job_document
 from leader.problems.model import ProblemReport
 from leader.problems.problem_rules import report_from_status
 from leader.problems.safeguards import SafeguardReport
-from leader.tui.decode import read_agent, read_history, read_job, read_problems
+from leader.problems.verdict import Verdict
+from leader.tui.decode import read_agent, read_history, read_job, read_problems, read_verdict
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.top.past import StreamEvent, job_events, past_events
-from leader.tui.verdict import Verdict
 
 MAX_EVENTS = 500
 MAX_TIMESTAMP = "9999"
@@ -109,7 +109,7 @@ class DashboardStateCache:
     def update_problems(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a verdict or a list of problems; raise ValueError if it is incompatible."""
         if document is not None and "status" in document:
-            self.verdict = Verdict.from_json(document)
+            self.verdict = read_verdict(document)
         else:
             self.verdict = None
             self.problems = None if document is None else read_problems(document)

@@ -17,6 +17,7 @@ from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.problems.safeguards import SafeguardReport, SafeguardState
+from leader.problems.verdict import NagiosCheckSeverity, Verdict
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.safeguards import STATE_STYLES, brief_safeguard_lines, summarize_states
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
@@ -24,7 +25,7 @@ from leader.tui.terminal import truncate
 from leader.tui.top import rows
 from leader.tui.top.lines import ScreenLine, line_width, table_lines, wrap
 from leader.tui.top.past import build_timeline
-from leader.tui.verdict import MUTE_STYLE, NagiosCheckSeverity, Verdict, VerdictMessage
+from leader.tui.verdict import MUTE_STYLE, VerdictMessage, verdict_messages
 
 BADGES = {
     NagiosCheckSeverity.OK: ("    OK    ", "bold black on green"),
@@ -252,12 +253,12 @@ def _safeguards(report: SafeguardReport, width: int, max_lines: int) -> list[Scr
 
 def _messages(verdict: Verdict) -> list[VerdictMessage]:
     """Return all problems, since the screen decides how many fit; or else the summary."""
-    return verdict.messages(max_per_kind=None) or [VerdictMessage(verdict.severity, verdict.summary)]
+    return verdict_messages(verdict, max_per_kind=None) or [VerdictMessage(verdict.severity, verdict.summary)]
 
 
 def verdict_text(verdict: Verdict) -> Text:
     """Return the verdict for the heading of a pane: the worst problem, and any mute."""
-    worst, *others = verdict.messages(max_per_kind=1) or _messages(verdict)
+    worst, *others = verdict_messages(verdict, max_per_kind=1) or _messages(verdict)
     more = f"; {len(verdict.folded_problems) - 1} more" if others else ""
     mute = (f"; {verdict.mute}", MUTE_STYLE) if verdict.mute else ""
     return Text.assemble(BADGES[worst.severity], f" {worst.text}{more}", mute)

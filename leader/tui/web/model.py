@@ -10,7 +10,7 @@ from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
 from leader.problems.model import ProblemReport
 from leader.problems.safeguards import SafeguardReport
-from leader.tui.verdict import Verdict
+from leader.problems.verdict import Verdict
 
 DEFAULT_REFRESH_S = 10
 NUMBER_RANGES = {"every": range(3601), "page": range(1, 10_000)}

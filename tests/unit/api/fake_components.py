@@ -47,11 +47,11 @@ from leader.node.step_down import StepDownRequest
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.problem_rules import report_from_status
 from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardReport
+from leader.problems.verdict import Verdict
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
 from leader.service_failover.routes import ServiceRegistrationRoute, register_service_list_route
-from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData
 from tests.support.fake_job_history import history_in_memory
 

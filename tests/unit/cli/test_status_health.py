@@ -10,7 +10,7 @@ from leader.base.durations import SECOND_NS
 from leader.base.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, StallOrClockJumpView
 from leader.base.steps import Steps
 from leader.cli.main import main
-from leader.tui.verdict import PENDING_MESSAGE
+from leader.problems.verdict import PENDING_MESSAGE
 from tests.unit.api.fakes import FakeSource, thread
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)

@@ -6,8 +6,8 @@ import pytest
 
 from leader.cli.doctor import format_report
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.problems.verdict import PENDING_MESSAGE
 from leader.tui.table import format_plain
-from leader.tui.verdict import PENDING_MESSAGE
 from tests.unit.tui.examples import DEFAULT
 from tests.unit.tui.test_health import job, verdict_of
 

@@ -17,11 +17,11 @@ from leader.model.job_status import JobStatusReport
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.model import ProblemReport
 from leader.problems.problem_rules import find_problems
+from leader.problems.verdict import Verdict
 from leader.tui.status import node_state
 from leader.tui.status_screen import terminal_status
 from leader.tui.table import format_plain
 from leader.tui.top.overview import render_overview
-from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 from tests.support.polling import eventually

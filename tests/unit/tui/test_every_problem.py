@@ -31,12 +31,13 @@ from leader.model.job_status import JobStatusReport
 from leader.model.runs import RunRecord, RunState
 from leader.model.services import ServiceReport, ServiceState, service_statuses
 from leader.problems.model import EVENT_KINDS, ProblemKind, ProblemReport
+from leader.problems.verdict import PENDING_MESSAGE, Verdict
 from leader.server.http import HttpRequest
 from leader.server.router import Router
+from leader.tui.decode import read_verdict
 from leader.tui.health import evaluate_health
 from leader.tui.status_screen import KINDS_IN_PIPED_TABLES, piped_status, terminal_status
 from leader.tui.top.overview import DashboardOverviewData, render_overview
-from leader.tui.verdict import PENDING_MESSAGE, Verdict
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems
@@ -231,7 +232,7 @@ def transmitted(verdict: Verdict) -> Verdict:
     """Send a verdict through the agent's route, and decode it."""
     router = Router(())
     register_verdict_route(router.feature("status"), lambda: one_step(verdict), lambda: verdict.view, None)
-    return Verdict.from_json(json.loads(router.respond(HttpRequest("GET", "/v1/verdict")).body))
+    return read_verdict(json.loads(router.respond(HttpRequest("GET", "/v1/verdict")).body))
 
 
 def screens(verdict: Verdict) -> dict[str, str]:

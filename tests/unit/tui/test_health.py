@@ -13,8 +13,8 @@ from leader.base.snapshot import (
     StallOrClockJumpView,
 )
 from leader.problems.problem_rules import report_from_status
+from leader.problems.verdict import NagiosCheckSeverity, Verdict
 from leader.tui.health import evaluate_health, format_plugin_output
-from leader.tui.verdict import NagiosCheckSeverity, Verdict
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, instance
 
 MINUTE_MS = 60_000

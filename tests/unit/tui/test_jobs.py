@@ -9,10 +9,11 @@ from leader.cron.job_lines import read_commands
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobRunNotes, JobStatus, LateRunForecast
 from leader.problems.model import Problem
+from leader.problems.verdict import Verdict
 from leader.tui.job_list import LONG_RUN_MS, JobStatusPresenter, summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
 from leader.tui.terminal import MAX_LAYOUT_ROWS
-from leader.tui.verdict import Verdict, verdict_sentences
+from leader.tui.verdict import verdict_sentences
 from tests.unit.tui.examples import HEALTHY
 from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, SCHEDULED, WALL_MS
 from tests.unit.tui.rendering import render

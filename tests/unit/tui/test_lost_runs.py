@@ -5,6 +5,7 @@ from dataclasses import replace
 from leader.base.snapshot import StallOrClockJumpView
 from leader.tui.health import evaluate_health
 from leader.tui.top.overview import verdict_text
+from leader.tui.verdict import verdict_messages
 from tests.unit.tui.test_every_problem import screens, transmitted
 from tests.unit.tui.test_health import MINUTE_MS, job, recovered, verdict_of
 
@@ -29,13 +30,13 @@ def test_screens_show_a_failing_job_before_one_line_for_all_recovered_jobs():
 def test_folded_line_follows_other_past_problems():
     """A freeze may need attention, while these jobs have recovered."""
     freeze = StallOrClockJumpView("frozen", "2026-01-31T12:00:00Z", 0, 4000, "it stalled")
-    first, last = verdict_of(jobs=RECOVERED_JOBS, incidents=(freeze,)).messages()
+    first, last = verdict_messages(verdict_of(jobs=RECOVERED_JOBS, incidents=(freeze,)))
     assert (first.text.startswith("it stalled"), last.text) == (True, FOLDED)
 
 
 def test_job_with_missed_and_interrupted_runs_is_named_once():
     """The agent reports a problem for each state."""
-    (message,) = verdict_of(jobs=(recovered(MISSED, INTERRUPTED),)).messages()
+    (message,) = verdict_messages(verdict_of(jobs=(recovered(MISSED, INTERRUPTED),)))
     assert message.text == "1 recovered job had missed or interrupted runs in the last hour: report"
 
 

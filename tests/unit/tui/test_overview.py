@@ -7,12 +7,12 @@ from rich.cells import cell_len
 
 from leader.base.snapshot import JobView, LeadershipHistoryView, RunView, StallOrClockJumpView
 from leader.problems.problem_rules import report_from_status
+from leader.problems.verdict import Verdict
 from leader.tui.job_list import summarize_jobs
 from leader.tui.top.overview import DashboardOverviewData, fair_shares, render_overview
 from leader.tui.top.past import build_timeline
 from leader.tui.top.rows import progress_bar, sparkline
 from leader.tui.top.widgets import is_utf8
-from leader.tui.verdict import Verdict
 from tests.unit.tui import examples
 from tests.unit.tui.examples import (
     CLUSTER,

@@ -12,8 +12,8 @@ from leader.model.gap import late_nonce_prefix
 from leader.model.job_status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
 from leader.problems.model import Problem
 from leader.problems.safeguards import Safeguard, SafeguardReason, SafeguardReport
+from leader.problems.verdict import Verdict
 from leader.tui.health import evaluate_health
-from leader.tui.verdict import Verdict
 from leader.tui.web.assets import POLICY
 from leader.tui.web.chart import MAX_BAR_PX, MAX_BARS, MIN_BAR_PX
 from leader.tui.web.model import WebPageData, WebPageQuery

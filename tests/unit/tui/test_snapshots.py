@@ -12,10 +12,10 @@ import pytest
 
 from leader.base.snapshot import ClusterStatusView
 from leader.problems.problem_rules import report_from_status
+from leader.problems.verdict import Verdict
 from leader.tui.election import election_report
 from leader.tui.status_screen import piped_status, terminal_status
 from leader.tui.table import OutputPart
-from leader.tui.verdict import Verdict
 from tests.unit.tui import examples
 from tests.unit.tui.examples import CLUSTER, DEFAULT, PAST
 from tests.unit.tui.rendering import render

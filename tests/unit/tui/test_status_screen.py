@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from leader.base.snapshot import ClusterStatusView
 from leader.problems.model import Problem, ProblemReport
+from leader.problems.verdict import Verdict
 from leader.tui.job_list import summarize_jobs
 from leader.tui.status_screen import terminal_status
-from leader.tui.verdict import Verdict
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node
 from tests.unit.tui.job_examples import JOBS, WALL_MS
 from tests.unit.tui.rendering import render

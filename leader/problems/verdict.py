@@ -1,0 +1,101 @@
+"""The verdict with which `leader health`, `status`, `doctor`, `top` and the web page begin."""
+
+from dataclasses import replace
+from enum import IntEnum
+
+from leader.base.immutable import immutable
+from leader.base.plurals import format_count
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView
+from leader.problems.model import CRITICAL, Problem, ProblemKind, ProblemReport, list_names
+
+PAST_KINDS = (ProblemKind.LOST_RUNS, ProblemKind.INCIDENT)
+"""The problems that are over, and stay listed for an hour."""
+PENDING_MESSAGE = "no verdict yet: the agent has just started or reloaded"
+
+
+class NagiosCheckSeverity(IntEnum):
+    """The severity of a health check result; each value is the matching Nagios plugin exit code."""
+
+    OK = 0
+    WARNING = 1
+    CRITICAL = 2
+    UNKNOWN = 3
+
+
+@immutable
+class Verdict:
+    """Whether anything is wrong: the status and the problems of one moment.
+
+    Attributes:
+        is_pending: Whether the agent has just started, so that it may still miss problems or invent them.
+        mute: A sentence about muted alerts, or "". It does not affect the severity.
+        drain: The same about a drain of this node.
+    """
+
+    view: ClusterStatusView
+    report: ProblemReport
+    is_pending: bool = False
+    mute: str = ""
+    drain: str = ""
+
+    @property
+    def problems(self) -> list[Problem]:
+        """The problems to show, grouped by kind: critical ones first, and those that are over last."""
+        if self.is_pending:
+            return []
+        problems = self.report.problems
+        kinds = {kind: rank for rank, kind in enumerate(dict.fromkeys(each.key[0] for each in problems))}
+        return sorted(problems, key=lambda p: (-severity_of(p), p.kind in PAST_KINDS, kinds[p.key[0]]))
+
+    @property
+    def folded_problems(self) -> list[Problem]:
+        """The problems for a screen. The lost runs of all recovered jobs are one, which comes last."""
+        problems = self.problems
+        lost = [problem for problem in problems if problem.kind == ProblemKind.LOST_RUNS]
+        others = [problem for problem in problems if problem.kind != ProblemKind.LOST_RUNS]
+        return [*others, _fold_lost_runs(lost)] if len(lost) > 1 else [*others, *lost]
+
+    @property
+    def severity(self) -> NagiosCheckSeverity:
+        """The severity of the worst problem."""
+        if self.is_pending:
+            return NagiosCheckSeverity.UNKNOWN
+        return max(map(severity_of, self.report.problems), default=NagiosCheckSeverity.OK)
+
+    @property
+    def summary(self) -> str:
+        """The verdict in a few words, such as "cluster prod has 2 problems"."""
+        if self.is_pending:
+            return PENDING_MESSAGE
+        return printable(f"cluster {self.view.cluster} has {count_problems(len(self.folded_problems))}")
+
+    @property
+    def headline(self) -> str:
+        """The severity and the summary."""
+        return f"{self.severity.name}: {self.summary}"
+
+    def for_election(self, election: str) -> "Verdict":
+        """Return the verdict on one election, or on all if the name is empty."""
+        elections = tuple(entry for entry in self.view.elections if election in ("", entry.election))
+        view = replace(self.view, elections=elections)
+        return replace(self, view=view, report=self.report.for_election(election))
+
+
+def _fold_lost_runs(problems: list[Problem]) -> Problem:
+    """Combine the lost runs of recovered jobs into one problem."""
+    jobs = list(dict.fromkeys(problem.job for problem in problems))
+    states = " or ".join(sorted({problem.subject for problem in problems}, reverse=True))  # missed first
+    count = format_count(len(jobs), "recovered job")
+    message = f"{count} had {states} runs in the last hour: {list_names(jobs)}"
+    return Problem(ProblemKind.LOST_RUNS, message, command="leader jobs")
+
+
+def count_problems(count: int) -> str:
+    """Return "no problems", "1 problem", "2 problems" and so on."""
+    return "1 problem" if count == 1 else f"{count or 'no'} problems"
+
+
+def severity_of(problem: Problem) -> NagiosCheckSeverity:
+    """Return a problem's Nagios severity, treating an unrecognized severity as WARNING."""
+    return NagiosCheckSeverity.CRITICAL if problem.severity == CRITICAL else NagiosCheckSeverity.WARNING
