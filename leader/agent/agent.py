@@ -262,6 +262,7 @@ class Agent:
             self.cluster,
             self.status.view(),
             claim_rejection(self.driver.electors.values(), clock.now_ns()),
+            workers=self.workers,
             registry=self.registry,
             known_candidates=self.candidates.known,
             records=self.records,

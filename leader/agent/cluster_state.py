@@ -1,5 +1,6 @@
 """The snapshot of the cluster that `ClusterView.state` returns."""
 
+from collections.abc import Mapping
 from functools import cache
 
 from leader.agent.features import AgentFeatures
@@ -7,6 +8,7 @@ from leader.base import clock
 from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import ClusterStatusView
 from leader.catch_up.owed_lines import fingerprint
+from leader.election.worker import RedisElectionWorker
 from leader.job_history.service import JobManagementService
 from leader.membership.entry import (
     ALERTS,
@@ -28,6 +30,7 @@ from leader.membership.entry import (
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.cron_readiness import CronReadiness
+from leader.model.faults import FaultText
 from leader.model.known_candidates import KnownCandidates
 from leader.model.services import ServiceStatus, service_statuses
 from leader.model.view import ClusterView
@@ -42,6 +45,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
     status: ClusterStatusView,
     rejection: str,
     *,
+    workers: Mapping[str, RedisElectionWorker],
     registry: NodeRegistry,
     known_candidates: KnownCandidates,
     records: SharedRecordStore,
@@ -69,6 +73,11 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         line_fingerprint=fingerprint,
         unconfirmed_misses=features.job_history.call(lambda parts: parts.misses.jobs(), []),
         cron_faults=features.cron_failover.call(lambda cron: cron.readiness.faults(), []),
+        server_faults={
+            name: FaultText(worker.problem.fault, advice=worker.problem.advice)
+            for name, worker in workers.items()
+            if worker.problem
+        },
         storage_problem=records.problem,
         limit_warning=jobs.limit_warning(),
         outdated_nodes=cluster.nodes_without(JOB_CONTROL),

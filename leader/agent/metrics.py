@@ -27,7 +27,8 @@ from leader.election.rules.events import LeadershipEndCause
 from leader.model.job_status import JobStatus
 from leader.model.runs import JobKey
 from leader.model.services import ServiceReport, ServiceState
-from leader.problems.model import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind, properties_of
+from leader.problems.model import Problem
 from leader.server.http import HttpResponse, sliced
 from leader.server.router import FeatureRoutes
 
@@ -227,7 +228,7 @@ def _problems(problems: Sequence[Problem]) -> Metric:
     )
     counts = Counter(problem.kind for problem in problems)
     for kind in ProblemKind:
-        if kind not in EVENT_KINDS:
+        if not properties_of(kind).is_event:
             metric.add_metric([kind], counts[kind])
     return metric
 

@@ -1,20 +1,21 @@
-"""The clause of a summary for each kind of problem and recovery. Its consequence comes first.
+"""The clause of a summary for a problem or a recovery. Its consequence comes first.
 
-A clause has no address, error text, time or command. Those are in the text of the message.
+`problems/kinds.py` declares the texts. A clause has no address, error text, time or command.
+Those are in the text of the message.
 """
 
-import re
+from collections.abc import Callable
 from enum import IntEnum, auto
+from string import Formatter
 from typing import NamedTuple
 
 from leader.alerts.current_facts import forecast_of
 from leader.alerts.notification_policy import Notification
 from leader.model.cluster_state import ClusterState
-from leader.model.job_status import JOB_CONDITIONS, LateRunOutcome
+from leader.model.job_status import LateRunOutcome
 from leader.problems.crontab_problems import describe_crontab_consequence
-from leader.problems.job_problems import FALSE_ALARM
-from leader.problems.model import AlertResolution, Problem, ProblemKind, list_names
-from leader.records.store import SYNC_FAILED_MESSAGE
+from leader.problems.kinds import ProblemKind, ProblemScope, ProblemVariant
+from leader.problems.model import AlertResolution, Problem, list_names, names_are
 
 
 class Urgency(IntEnum):
@@ -40,60 +41,16 @@ class Clause(NamedTuple):
     runs_per_month: int = 0
     """A rare job is named first, because it waits longest for its next run."""
     subjects: int = 1
+    sentence: str = ""
+    """What to say instead of `subject` and `text`, if the clause is not merged."""
 
 
-STOPPING_KINDS = (
-    ProblemKind.NO_MAJORITY,
-    ProblemKind.NO_LEADER,
-    ProblemKind.LEADER_NOT_READY,
-    ProblemKind.NO_JOBS,
-)
-ALARMS: dict[str, str] = {
-    ProblemKind.NO_LEADER: "no {job} can start: no node leads",
-    ProblemKind.NO_JOBS: "no job is scheduled: the last guarded crontab line is gone",
-    ProblemKind.CRON_DOWN: "{node} cannot start jobs: its cron is not running",
-    ProblemKind.NO_SPARE: "one more failure stops all {jobs}: {cause}",
-    ProblemKind.BARRED: "{node} cannot lead: its Redis settings conflict with the cluster's",
-    ProblemKind.UNDELIVERED: "{node} cannot send alerts: an on_trouble command fails",
-    ProblemKind.STORAGE: "{node} may lose job results: it cannot store them",
-    ProblemKind.JOB_LIMIT: "job results may get lost: the number of jobs is near a limit",
-    ProblemKind.DRIFT: "a failover would change the jobs: {drifted} differ",
-    ProblemKind.QUORUM_CHANGE: "a quorum change is unfinished; {jobs_status}",
-    ProblemKind.FEATURE_DOWN: "{node} runs without these features: {cause}",
-    ProblemKind.SCAN_INCOMPLETE: "missed runs can go unnoticed: {node} cannot scan all crontabs",
-    ProblemKind.CONFIG_REFUSED: "{node} will fail at its next restart: its configuration is invalid",
-}
-RECOVERIES: dict[str, str] = {
-    ProblemKind.NO_LEADER: "{jobs} run again",
-    ProblemKind.LEADER_NOT_READY: "{jobs} run again",
-    ProblemKind.SERVICE_DOWN: "service {subject} runs again",
-    ProblemKind.CRONTAB: "the fault in {file} is gone",
-    ProblemKind.USER_REFUSED: "no user in {file} is refused any more",
-    ProblemKind.CRON_DOWN: "cron runs again on {node}",
-    ProblemKind.NO_SPARE: "another node can take over the {jobs} again",
-    ProblemKind.BARRED: "{node} can lead again",
-    ProblemKind.UNDELIVERED: "an on_trouble command works again on {node}",
-    ProblemKind.JOB_LIMIT: "the number of jobs is no longer near a limit",
-    ProblemKind.DRIFT: "{drifted} agree again",
-    ProblemKind.QUORUM_CHANGE: "the quorum change has ended",
-    ProblemKind.FEATURE_DOWN: "all features work again on {node}",
-    ProblemKind.SCAN_INCOMPLETE: "{node} scans all crontabs again",
-    ProblemKind.CONFIG_REFUSED: "the configuration of {node} is valid again",
-}
-JOB_FAULTS: dict[str, str] = {
-    ProblemKind.MISSED: "missed a run",
-    ProblemKind.STOPPED: "did not finish",
-    ProblemKind.INTERRUPTED: "may not have finished",
-    ProblemKind.STUCK: "got stuck",
-}
 JOB_ENDINGS = {
     AlertResolution.RECOVERED: ("has recovered", "have recovered"),
     AlertResolution.CLEARED: ("was cleared by an operator", "were cleared by an operator"),
     AlertResolution.REMOVED: ("is no longer scheduled", "are no longer scheduled"),
 }
 NO_LATE_START, LATE_START = "will not start late", "will start late"
-UNCERTAIN_LINE = re.compile(r"([\w.-]+) \((.+?:\d+)\)(?: and (\d+) more)?")
-"""Matches a line in the message of `missed_runs.reports.build_report`."""
 
 
 def describe_notification(state: ClusterState, notification: Notification, *, had_outage: bool) -> Clause:
@@ -102,12 +59,12 @@ def describe_notification(state: ClusterState, notification: Notification, *, ha
     if problem.job:
         clause = _describe_job(state, notification)
         return clause._replace(subject=problem.job, runs_per_month=_runs_per_month(state, problem))
-    if problem.kind == ProblemKind.UNCERTAIN_RUNS:
+    if problem.kind == ProblemKind.UNCERTAIN_RUNS and not problem.is_plain:
         return _describe_uncertain_runs(state, problem)
     if resolution is None or not notification.is_final:
-        is_service = problem.kind == ProblemKind.SERVICE_DOWN
-        urgency = Urgency.JOBS_STOPPED if _stops_jobs(problem) or is_service else Urgency.WEAKENED
-        return Clause(urgency, _describe_alarm(state, problem))
+        is_urgent = problem.properties.stops_jobs or problem.kind == ProblemKind.SERVICE_DOWN
+        text = problem.message if problem.is_plain else _fill(problem.properties.alarm, state, problem)
+        return Clause(Urgency.JOBS_STOPPED if is_urgent else Urgency.WEAKENED, text)
     if resolution is AlertResolution.REMOVED:
         return Clause(Urgency.RESOLVED, _describe_removal(state, problem))
     return _describe_recovery(state, problem, had_outage=had_outage)
@@ -126,14 +83,14 @@ def describe_open_miss(state: ClusterState, problem: Problem) -> Clause:
 
 def _describe_job(state: ClusterState, notification: Notification) -> Clause:
     problem, resolution = notification.alert.problem, notification.alert.resolution
-    fault = JOB_FAULTS.get(problem.kind, "failed")
+    fault = _fill(problem.properties.alarm, state, problem)
     if problem.kind == ProblemKind.LATE_START:
-        return Clause(Urgency.RESOLVED, "missed a run, but started it late")
-    if resolution is None and problem.kind == ProblemKind.MISSED:
+        return Clause(Urgency.RESOLVED, fault)
+    if resolution is None and problem.kind == ProblemKind.MISSED and not problem.is_plain:
         return _describe_miss(state, problem)
     if resolution is None:
         # A job's message has only its outcome and its node.
-        return Clause(Urgency.NEEDS_A_PERSON, problem.message.removeprefix(f"{problem.job} "), plural=fault)
+        return Clause(Urgency.NEEDS_A_PERSON, fault, sentence=problem.message)
     text, plural = JOB_ENDINGS[resolution]
     if resolution is AlertResolution.RECOVERED and problem.kind == ProblemKind.STUCK:
         text, plural = "is no longer stuck", "are no longer stuck"
@@ -151,7 +108,7 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
 
 def _describe_miss(state: ClusterState, problem: Problem) -> Clause:
     # A run by hand could be the second one.
-    if FALSE_ALARM in problem.message:
+    if problem.variant == ProblemVariant.WRONG_CLOCK:
         return Clause(Urgency.NEEDS_A_PERSON, "may have missed a run, or a clock is wrong")
     line = state.lines.get((problem.job, problem.election))
     if line and any(node.unloaded_path(line) for node in state.live_inventories):
@@ -172,106 +129,69 @@ def _late_start_forecast(state: ClusterState, problem: Problem) -> str:
 
 def _describe_uncertain_runs(state: ClusterState, problem: Problem) -> Clause:
     """Name an `is-leader` job by its line, since its name is generated."""
-    lines = UNCERTAIN_LINE.findall(problem.message.partition(" may not have run")[0])
-    frequencies = ((_runs_per_month(state, problem, job), location) for job, location, _ in lines)
-    runs_per_month, location = min(frequencies, default=(0, "an is-leader job"))
-    count = max(1, sum(1 + int(more or 0) for *_, more in lines))
-    return Clause(Urgency.NEEDS_A_PERSON, "may have missed a run", location, "", runs_per_month, count)
+    runs_per_month = min((_runs_per_month(state, problem, job) for job in problem.jobs), default=0)
+    text = problem.properties.alarm
+    return Clause(Urgency.NEEDS_A_PERSON, text, problem.label, "", runs_per_month, problem.job_count)
 
 
 def _runs_per_month(state: ClusterState, problem: Problem, job: str = "") -> int:
     """Estimate how often a job runs. One that is in no crontab may never run again."""
     line = state.lines.get((job or problem.job, problem.election))
-    if line is None:
-        return 0
-    days = min(line.schedule.days_of_month.bit_count(), 4 * line.schedule.days_of_week.bit_count())
-    return days * line.schedule.hours.bit_count() * line.schedule.minutes.bit_count()
+    return line.schedule.runs_per_month if line else 0
 
 
 # The cluster and its nodes.
 
 
-def _stops_jobs(problem: Problem) -> bool:
-    return problem.kind in STOPPING_KINDS or problem.detail in JOB_CONDITIONS
-
-
-def _describe_alarm(state: ClusterState, problem: Problem) -> str:
-    match problem.kind:
-        case ProblemKind.NO_MAJORITY:
-            return _describe_lost_majority(state, problem.node)
-        case ProblemKind.LEADER_NOT_READY:
-            faults = (f for f in state.cron_faults if f.blocker and f.election == problem.election)
-            cause = next((f.state.describe(f.node, f.election) for f in faults), "the leader's cron fails")
-            return f"{_fill('{jobs} have stopped', state, problem)}: {cause}"
-        case ProblemKind.SERVER_DOWN:
-            nodes = _nodes_down(problem)
-            lost = f"{list_names(nodes)} {'are' if nodes[1:] else 'is'}" if nodes else "a Redis server is"
-            return f"{lost} down; {_describe_jobs_status(state)}"
-        case ProblemKind.STORAGE if problem.message.startswith(SYNC_FAILED_MESSAGE):
-            return f"{problem.node} cannot report failed jobs: its sync with Redis fails"
-        case ProblemKind.CRONTAB | ProblemKind.USER_REFUSED:
-            return describe_crontab_consequence(state, problem)
-    # A newer release may have stored a kind that this one does not know.
-    return _fill(ALARMS.get(problem.kind, "{fault}"), state, problem)
-
-
 def _describe_recovery(state: ClusterState, problem: Problem, *, had_outage: bool) -> Clause:
-    urgency = Urgency.JOBS_RESUMED if _stops_jobs(problem) else Urgency.RESOLVED
-    match problem.kind:
-        case ProblemKind.NO_MAJORITY if had_outage and _leaders_with_working_cron(state):
-            return Clause(urgency, "jobs run again")
-        case ProblemKind.NO_MAJORITY:
-            text = f"can reach the Redis servers again; {_describe_jobs_status(state)}"
-            return Clause(urgency, text, problem.node)
-        case ProblemKind.STORAGE:
-            return Clause(urgency, "can store job results again", problem.node)
-        case ProblemKind.SERVER_DOWN:
-            return Clause(urgency, _describe_returned_server(state, problem))
-    return Clause(urgency, _fill(RECOVERIES.get(problem.kind, "{fault}"), state, problem))
+    urgency = Urgency.JOBS_RESUMED if problem.properties.stops_jobs else Urgency.RESOLVED
+    if problem.kind == ProblemKind.NO_MAJORITY and had_outage and _leaders_with_working_cron(state):
+        return Clause(urgency, "jobs run again")
+    # Several nodes recover from a local problem together, so their names are merged.
+    subject = problem.node if problem.is_local else ""
+    return Clause(urgency, _fill(problem.properties.recovery, state, problem), subject)
 
 
-def _describe_returned_server(state: ClusterState, problem: Problem) -> str:
-    nodes = _nodes_down(problem)
-    # A server can return without the agent on its machine.
-    if nodes and all(node in state.alive for node in nodes):
-        return f"{list_names(nodes)} {'are' if nodes[1:] else 'is'} back"
-    return f"a Redis server is back, so {_count_voters(state)} of {len(state.view.instances)} respond"
+def _describe_removal(state: ClusterState, problem: Problem) -> str:
+    if problem.properties.scope is not ProblemScope.CLUSTER and problem.node not in state.alive:
+        return f"{problem.node} has left the cluster"
+    return _fill(problem.properties.removal, state, problem)
 
 
 def _fill(template: str, state: ClusterState, problem: Problem) -> str:
+    """Fill in a declared text. A placeholder is one of the following, or an attribute of the problem."""
     of_election = f" of {problem.election}" if len(state.view.elections) > 1 else ""
-    return template.format(
-        node=problem.node,
-        subject=problem.subject,
-        job=f"job{of_election}",
-        jobs=f"jobs{of_election}",
-        jobs_status=_describe_jobs_status(state),
-        file=problem.subject.partition(" ")[2],
-        drifted=problem.message.partition(" differ")[0],
-        cause=problem.fault.partition(": ")[2],
-        fault=problem.fault,
-    )
+    placeholders: dict[str, Callable[[], str]] = {
+        "job": lambda: f"job{of_election}",
+        "jobs": lambda: f"jobs{of_election}",
+        "nodes": lambda: list_names(problem.nodes),
+        "jobs_status": lambda: _describe_jobs_status(state),
+        "crontab_consequence": lambda: describe_crontab_consequence(state, problem),
+        "lost_majority": lambda: _describe_lost_majority(state, problem.node),
+        "lost_server": lambda: f"{names_are(problem.nodes or ['a Redis server'])} down",
+        "returned_server": lambda: _describe_returned_server(state, problem),
+    }
+    names = (name for _, name, _, _ in Formatter().parse(template) if name)
+    values = {
+        name: placeholders[name]() if name in placeholders else getattr(problem, name) for name in names
+    }
+    return template.format_map(values)
+
+
+def _describe_returned_server(state: ClusterState, problem: Problem) -> str:
+    # A server can return without the agent on its machine.
+    if problem.nodes and all(node in state.alive for node in problem.nodes):
+        return f"{names_are(problem.nodes)} back"
+    return f"a Redis server is back, so {_count_voters(state)} of {len(state.view.instances)} respond"
 
 
 def _describe_lost_majority(state: ClusterState, node: str) -> str:
     # The alert may be delivered only after the outage, or by another node.
     if node != state.view.node or state.view.tolerates >= 0:
-        return f"{node} could not start jobs: it lost the majority of the Redis servers"
+        return "could not start jobs: it lost the majority of the Redis servers"
     reached, total = _count_voters(state), len(state.view.instances)
     servers = f"only {reached} of {total} Redis servers" if reached else "no Redis server"
-    return f"{node} cannot start jobs: it reaches {servers}"
-
-
-def _describe_removal(state: ClusterState, problem: Problem) -> str:
-    if problem.kind == ProblemKind.NO_SPARE:
-        return "the stopped nodes are no longer expected back"
-    if problem.kind == ProblemKind.SERVICE_DOWN:
-        return f"service {problem.subject} is no longer monitored: no node has it"
-    if not problem.node:
-        return f"no node takes part in the election {problem.election} any more"
-    if problem.node in state.alive:
-        return f"the incomplete crontab scan of {problem.node} now counts as intended"
-    return f"{problem.node} has left the cluster"
+    return f"cannot start jobs: it reaches {servers}"
 
 
 def _describe_jobs_status(state: ClusterState) -> str:
@@ -283,12 +203,6 @@ def _leaders_with_working_cron(state: ClusterState) -> list[str]:
     """Return the leaders, or nothing unless every election has one that can start its jobs."""
     leaders = {entry.leader for entry in state.view.elections}
     return [] if "" in leaders or any(fault.blocker for fault in state.cron_faults) else sorted(leaders)
-
-
-def _nodes_down(problem: Problem) -> list[str]:
-    """Return the nodes that the message of a lost server names."""
-    match = re.match(r"([\w., -]+) (?:is|are) down, and ", problem.message)
-    return match[1].split(", ") if match else []
 
 
 def _count_voters(state: ClusterState) -> int:

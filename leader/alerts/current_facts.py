@@ -8,7 +8,8 @@ from leader.alerts.resolution import find_resolution
 from leader.base.steps import Steps
 from leader.model.cluster_state import ClusterState
 from leader.model.job_status import LateRunForecast
-from leader.problems.model import FAILURE_KINDS, Problem, ProblemKind
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind
+from leader.problems.model import Problem
 from leader.problems.outages import INTERRUPTED, find_outage
 
 
@@ -76,7 +77,7 @@ def _with_resolution(state: ClusterState, notification: Notification) -> Notific
 def _possible_outage_ms(state: ClusterState, notification: Notification) -> int:
     """Return a time at which an outage would explain the notification, or 0."""
     alert, problem = notification.alert, notification.alert.problem
-    if problem.kind in (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER):
+    if problem.properties.is_outage:
         return alert.raised_ms if alert.resolution else 0
     if problem.kind == ProblemKind.LATE_START:
         job = state.jobs.get((problem.job, problem.election))

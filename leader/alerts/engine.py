@@ -4,6 +4,7 @@ All nodes time all problems, so a change of sender restarts no delay. The caller
 a minute, sends `due` and reports each success to `record_delivery`.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
@@ -37,67 +38,25 @@ from leader.base.immutable import immutable
 from leader.base.steps import Steps
 from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.model.cluster_state import ClusterState, DeliveryFailure
-from leader.model.inventory import DRIFT_MINUTES
 from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.model.job_status import LateRunOutcome
 from leader.model.node_ranking import rank_nodes
-from leader.problems.crontab_problems import urgent_delay_minutes
+from leader.problems.kinds import FAILURE_KINDS, AlertTable, ProblemKind
 from leader.problems.model import (
-    EVENT_KINDS,
-    FAILURE_KINDS,
-    LOCAL_KINDS,
-    NEWER_KINDS,
-    NODE_FAULT_KINDS,
-    V3_ALERT_KINDS,
-    V4_ALERT_KINDS,
     Problem,
-    ProblemKind,
     ProblemReport,
 )
 from leader.problems.problem_rules import find_problems
 from leader.problems.service_problems import service_moves
 from leader.records.model import ReplicatedTable
 
-ALERT_DELAY_MINUTES: dict[str, int] = {
-    ProblemKind.FAILED: 0,
-    ProblemKind.STOPPED: 0,
-    ProblemKind.MISSED: 0,
-    ProblemKind.STUCK: 0,
-    ProblemKind.INTERRUPTED: 1,  # the run's agent may only be restarting or frozen
-    ProblemKind.NO_MAJORITY: 1,
-    ProblemKind.NO_LEADER: 1,
-    ProblemKind.LEADER_NOT_READY: 1,
-    ProblemKind.SERVICE_DOWN: 1,  # a hand-over may repair it
-    ProblemKind.STORAGE: 1,
-    ProblemKind.JOB_LIMIT: 1,
-    ProblemKind.NO_JOBS: 5,
-    ProblemKind.SERVER_DOWN: 5,
-    ProblemKind.CRON_DOWN: 5,
-    ProblemKind.CRONTAB: 5,
-    ProblemKind.USER_REFUSED: 5,
-    ProblemKind.DRIFT: DRIFT_MINUTES,
-    **dict.fromkeys(NODE_FAULT_KINDS, 10),
-}
-"""How long a problem must last to raise an alert. Other kinds raise none."""
 LATE_START_MINUTES = 5
 """How long the alert about a miss waits for the late start, if that may still come."""
-LISTED_AFTER_DELAY = (
-    ProblemKind.LEADER_NOT_READY,
-    ProblemKind.CRON_DOWN,
-    ProblemKind.DRIFT,
-    ProblemKind.QUORUM_CHANGE,
-    ProblemKind.CONFIG_REFUSED,
-    ProblemKind.NO_SPARE,
-)
-"""These are normal during a deploy, a reboot or `leader quorum`. All other kinds are listed at once."""
-OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
-MAX_REFUSED_USER_ALERTS = 20
-"""Their table is small, and an evicted alert would be sent again."""
 BOOT_MINUTES = 5
 SETTLE_MINUTES = 1
 """After a start or an outage, the other nodes' runs and inventories take time to arrive."""
 BASELINE_KEY = "cluster"
-NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more", command="leader doctor")
+NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more")
 
 
 FirstSeen = dict[tuple[str, ...], int]
@@ -159,7 +118,7 @@ class AlertEngine:
         problems = (
             problem
             for problem in find_problems(state, of_jobs)
-            if problem.kind not in LISTED_AFTER_DELAY or self._is_raised(problem, uptime_ms)
+            if problem.properties.is_listed_at_once or self._is_raised(problem, uptime_ms)
         )
         return ProblemReport(state.view.node, state.now_ms, tuple(problems))
 
@@ -187,9 +146,13 @@ class AlertEngine:
             # This comes first, so that a failure of the late run is a new alert, which is sent at once.
             yield from self._report_late_starts(state)
             self._report_service_moves(state)
+            open_alerts = Counter(
+                alert.problem.kind for alert in self._tables.alerts.values() if not alert.is_closed
+            )
             for problem in problems.values():
                 self._time_interruption(problem, previous, uptime_ms)
-                if self.is_sender(state, problem) and self._is_raised(problem, uptime_ms):
+                is_due = self.is_sender(state, problem) and self._is_raised(problem, uptime_ms)
+                if is_due and self._reserve_room(problem, open_alerts):
                     with _isolate(state, problem):
                         self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
                 yield
@@ -284,41 +247,34 @@ class AlertEngine:
             yield
 
     def _alertable_problems(self, state: ClusterState, of_jobs: Sequence[Problem]) -> Iterator[Problem]:
-        """Yield the current problems that can raise alerts.
-
-        If most Redis servers are unreachable, "no leader" and "server down" are omitted as redundant.
-        """
-        consequences = (ProblemKind.NO_LEADER, ProblemKind.SERVER_DOWN) if state.view.tolerates < 0 else ()
-        refused_users = []
-        for problem in find_problems(state, of_jobs):
-            if problem.kind == ProblemKind.USER_REFUSED:
-                # Any user can write a crontab of their own, and must not be able to raise alerts with it.
-                if crontab_owner(problem.location.rsplit(":", 1)[0]) is SYSTEM:
-                    refused_users.append(problem)
-            elif problem.kind in ALERT_DELAY_MINUTES and problem.kind not in consequences:
-                yield problem
-        yield from refused_users[:MAX_REFUSED_USER_ALERTS]
+        """Yield the current problems that can raise alerts."""
+        yield from filter(partial(_is_alertable, state), find_problems(state, of_jobs))
         baseline = self._tables.baseline.get(BASELINE_KEY)
         had_lines = baseline is not None and baseline.has_lines
         if had_lines and _is_connected(state) and state.are_inventories_known and not state.has_lines:
             yield NO_JOBS
 
+    def _reserve_room(self, problem: Problem, open_alerts: Counter[str]) -> bool:
+        """Count a problem's alert as open, and return whether its kind stays within `max_alerts`."""
+        alert, limit = self._find(problem), problem.properties.max_alerts
+        if limit is None or (alert is not None and not alert.is_closed):
+            return True
+        open_alerts[problem.kind] += 1
+        return open_alerts[problem.kind] <= limit
+
     def _is_raised(self, problem: Problem, uptime_ms: int) -> bool:
+        minutes = problem.properties.delay_minutes or 0
         # This comes first, or the open alert of an earlier failure would report the miss at once.
         if problem.key in self._awaits_late_start_since:
             return _has_lasted(LATE_START_MINUTES, self._awaits_late_start_since[problem.key], uptime_ms)
         # Neither an open alert nor an earlier failure shortens the time that a silent node has to return.
         if problem.key in self._interrupted_since:
-            return _has_lasted(
-                ALERT_DELAY_MINUTES[problem.kind], self._interrupted_since[problem.key], uptime_ms
-            )
+            return _has_lasted(minutes, self._interrupted_since[problem.key], uptime_ms)
         alert = self._find(problem)
-        if alert is not None and not alert.is_closed and problem.kind not in EVENT_KINDS:
+        if alert is not None and not alert.is_closed and not problem.properties.is_event:
             return True
-        if problem.kind in OUTAGE_KINDS and not _has_lasted(BOOT_MINUTES, 0, uptime_ms):
+        if problem.properties.is_outage and not _has_lasted(BOOT_MINUTES, 0, uptime_ms):
             return False
-        urgent_minutes = urgent_delay_minutes(problem)
-        minutes = ALERT_DELAY_MINUTES[problem.kind] if urgent_minutes is None else urgent_minutes
         return _has_lasted(minutes, self._first_seen.get(problem.key), uptime_ms)
 
     def is_sender(self, state: ClusterState, problem: Problem) -> bool:
@@ -330,7 +286,7 @@ class AlertEngine:
             planned = baseline.outage_senders if baseline else choose_outage_senders(state.notifiers)
             is_open = alert is not None and not alert.is_closed
             return is_open or node in current_outage_senders(state, planned, self._reachable_ms)
-        if problem.kind in LOCAL_KINDS and (problem.node in state.alive or not self.is_settled):
+        if problem.is_local and (problem.node in state.alive or not self.is_settled):
             return problem.node == node
         return self._sender_order(state, problem)[:1] == [node]
 
@@ -338,10 +294,10 @@ class AlertEngine:
         is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith(UNCALLED_NONCE_PREFIX)
         if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
             return []  # an older leader sends these itself
-        unable = state.nodes_without_safeguards if problem.kind in NEWER_KINDS else ()
-        if problem.kind in V3_ALERT_KINDS:
+        unable = state.nodes_without_safeguards if problem.properties.table is AlertTable.V2 else ()
+        if problem.properties.table is AlertTable.V3:
             unable = state.nodes_without_v3_alerts
-        elif problem.kind in V4_ALERT_KINDS:
+        elif problem.properties.table is AlertTable.V4:
             unable = state.nodes_without_v4_alerts
         senders = [node for node in state.notifiers if node not in unable]
         return rank_nodes(state, senders, problem.election) if self._may_send else []
@@ -356,7 +312,7 @@ class AlertEngine:
         if not is_joint and self.is_sender(state, problem):
             return ()
         order = self._sender_order(state, problem)
-        if problem.kind in LOCAL_KINDS and not is_joint:
+        if problem.is_local and not is_joint:
             order = [problem.node, *(node for node in order if node != problem.node)]
         if state.view.node not in order:
             return None
@@ -364,13 +320,24 @@ class AlertEngine:
         return before if before or is_joint else None
 
     def _may_take_over(self, state: ClusterState, alert: Alert, receiver: str) -> bool:
-        """Return whether a missing delivery to `receiver` means that the first sender has failed."""
+        """Return whether a missing delivery to `receiver` means that the first sender has failed.
+
+        This node is not the alert's first sender, and sees that one of its own commands lacks a notification.
+        The obvious rule is to send it after a delay, because the first sender may hang or have no network.
+
+        That fails while the nodes have different commands, as during a deploy, or if a command contains its
+        node's name. A receiver is named by the hash of its command. The first sender then never delivers to
+        this receiver, although the same person has been told, and each variant would repeat every alert.
+
+        So a complete delivery to a receiver that this node does not have counts as a delivery to its own.
+        There are two exceptions, in which another node is known to have this very command: a node reports
+        that the command fails, or the receiver got the alarm, and would otherwise never get the recovery.
+        """
         is_failing = any(failure.receiver == receiver for failure in state.delivery_failures)
         last = alert.deliveries.get(receiver)
         # A final delivery belongs to an earlier episode, whose sender may have had other commands.
         if is_failing or (last is not None and not last.is_final):
             return True
-        # The sender may have other commands, as during a deploy. Every variant would repeat the alert.
         unknown = (name for name in alert.deliveries if name not in self._receivers)
         return not any(is_delivered(alert, name, state.now_ms) for name in unknown)
 
@@ -440,7 +407,7 @@ class AlertEngine:
                 self._put(alert.withdrawn(self._baseline_ms()))
 
     def _resolve_alert(self, state: ClusterState, alert: Alert) -> None:
-        if alert.resolution or alert.problem.kind in EVENT_KINDS or alert.problem.key in self._first_seen:
+        if alert.resolution or alert.problem.properties.is_event or alert.problem.key in self._first_seen:
             return
         may_resolve = self.is_settled and self.is_sender(state, alert.problem)
         with _isolate(state, alert.problem):
@@ -451,6 +418,14 @@ class AlertEngine:
 def alert_key(problem: Problem) -> str:
     """Return the hash under which a problem's alert is stored; it is the same if the problem recurs."""
     return blake2b_digest(ascii("\0".join(problem.key)).encode(), 12).hex()
+
+
+def _is_alertable(state: ClusterState, problem: Problem) -> bool:
+    if problem.kind == ProblemKind.USER_REFUSED:
+        # Any user can write a crontab of their own, and must not be able to raise alerts with it.
+        return crontab_owner(problem.location.rsplit(":", 1)[0]) is SYSTEM
+    is_consequence = problem.properties.needs_majority and state.view.tolerates < 0
+    return problem.properties.delay_minutes is not None and not is_consequence
 
 
 def _may_start_late(state: ClusterState, problem: Problem) -> bool:
@@ -468,7 +443,7 @@ def _since(began_ms: int | None, uptime_ms: int) -> int:
     return uptime_ms if began_ms is None else began_ms
 
 
-def _has_lasted(minutes: int, since_ms: int | None, uptime_ms: int) -> bool:
+def _has_lasted(minutes: float, since_ms: int | None, uptime_ms: int) -> bool:
     return since_ms is not None and uptime_ms - since_ms >= minutes * MINUTE_MS
 
 

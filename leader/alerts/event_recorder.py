@@ -7,7 +7,8 @@ from leader.base.event_bus import AgentEvent
 from leader.base.fault_log import FaultLog
 from leader.membership.entry import ALERTS, FAILED_PREFIX, NOTIFICATIONS
 from leader.membership.registry import NodeRegistry
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 from leader.records.model import ReplicatedTable
 
 
@@ -35,7 +36,9 @@ class EventAlertRecorder:
                 str(event["reason"]),
                 election=str(event["election"]),
                 subject=f"{event['term']} {event['until']}",
-                command="leader history",
+                jobs=tuple(str(event["jobs"]).split(",")),
+                job_count=int(str(event["count"])),
+                label=str(event["location"]),
             )
             # Without this check, the first alert command to be configured would get all past events.
             if self._may_be_sent():

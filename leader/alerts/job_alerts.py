@@ -8,7 +8,8 @@ from leader.alerts.resolution import is_refuted_miss
 from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory
 from leader.problems.job_problems import failure_problem, late_start_event
-from leader.problems.model import FAILURE_KINDS, Problem, ProblemKind
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind
+from leader.problems.model import Problem
 
 AlertLookup = Callable[[Problem], Alert | None]
 """Returns the stored alert with a problem's key."""

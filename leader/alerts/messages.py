@@ -9,14 +9,9 @@ from leader.base import clock
 from leader.base.durations import format_duration
 from leader.base.plurals import format_count
 from leader.base.sanitize import printable
-from leader.problems.model import (
-    EVENT_KINDS,
-    FAILURE_KINDS,
-    LOCAL_KINDS,
-    AlertResolution,
-    ProblemKind,
-    list_names,
-)
+from leader.model.faults import FaultText
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind
+from leader.problems.model import AlertResolution, list_names
 from leader.problems.outages import FORECAST_LABELS, Outage
 
 MAX_TEXT_BYTES = 100_000
@@ -78,7 +73,7 @@ def build_short_message(notifications: Sequence[Notification]) -> AlertMessage:
 def _format_counts(notifications: Sequence[Notification]) -> str:
     new = sum(entry.reports_problem for entry in notifications)
     resolved = sum(entry.is_final and entry.alert.resolution is not None for entry in notifications)
-    has_events = any(entry.alert.problem.kind in EVENT_KINDS for entry in notifications)
+    has_events = any(entry.alert.problem.properties.is_event for entry in notifications)
     commands = "leader health; leader jobs" + ("; leader history" if has_events else "")
     return f"shortened; in total {new} reported and {resolved} resolved: {commands}"
 
@@ -119,14 +114,15 @@ def _list_forecasts(outage: Outage, omitted: Container[str]) -> list[str]:
 
 def _format_outcome(notification: Notification) -> str:
     problem, resolution = notification.alert.problem, notification.alert.resolution
-    reporter = f"{problem.node} reports: " if problem.kind in LOCAL_KINDS else ""
+    reporter = f"{problem.node} reports: " if problem.is_local else ""
     time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
     outcome = reporter + problem.message + time
     if resolution is None or not (notification.is_final or problem.kind in FAILURE_KINDS):
         return outcome
     if not problem.job:
         label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"
-        return f"{label}: {reporter}{problem.fault}{time}"
+        fault = FaultText(problem.fault, problem.cause if notification.reports_problem else "")
+        return f"{label}: {reporter}{fault}{time}"
     ending = JOB_RESOLUTIONS[resolution]
     if resolution is AlertResolution.RECOVERED and problem.kind == ProblemKind.STUCK:
         ending = "is no longer stuck"

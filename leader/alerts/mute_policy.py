@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from leader.alerts.notification_policy import Alert, has_elapsed
 from leader.model.mutes import CLOCK_TOLERANCE_MS, MAX_MUTED_JOBS, Mute
-from leader.problems.model import EVENT_KINDS, AlertResolution, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import AlertResolution
 
 MUTE_KEY = "cluster"
 MAX_ENTRIES = 2 * MAX_MUTED_JOBS
@@ -81,7 +82,7 @@ class MutePolicy:
         is_announced = last is not None and not last.is_final
         if alert.raised_ms > ended_ms or is_announced or is_detected:
             return MuteEffect.NONE
-        if alert.problem.kind in EVENT_KINDS:
+        if alert.problem.properties.is_event:
             # The other events report a loss that nothing has repaired.
             return MuteEffect.COUNT if alert.problem.kind == ProblemKind.LATE_START else MuteEffect.NONE
         return self._effect_on_undetected(alert, ended_ms)

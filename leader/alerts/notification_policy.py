@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
-from leader.problems.model import EVENT_KINDS, AlertResolution, Problem
+from leader.problems.model import AlertResolution, Problem
 from leader.problems.outages import Outage
 
 BATCH_MINUTES, RECOVERY_MINUTES = 1, 1
@@ -60,7 +60,7 @@ class Alert:
 
     def is_over(self, now_ms: int) -> bool:
         """Return whether the problem has been gone for long enough to send the final notification."""
-        if self.is_closed or self.problem.kind in EVENT_KINDS:
+        if self.is_closed or self.problem.properties.is_event:
             return True
         is_held = self.is_flapping and self.resolution is AlertResolution.RECOVERED
         minutes = FLAPPING_MINUTES if is_held else RECOVERY_MINUTES

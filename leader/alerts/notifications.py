@@ -9,16 +9,10 @@ from leader.base import subprocesses
 from leader.base.digests import blake2b_digest
 from leader.base.durations import SECOND_MS
 from leader.base.logs import log
+from leader.model.faults import NO_FAULT, FaultText
 
 NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // SECOND_MS
-OUTPUT_SEPARATOR = ": "
-NOT_FOUND_ERROR = "exited with 127"
-
-
-def without_output(error: str) -> str:
-    """Return an error of `AlertCommandRunner.send` without the command's output, which may quote a token."""
-    error = error.partition(OUTPUT_SEPARATOR)[0]
-    return f"{error}, so a program is missing" if error == NOT_FOUND_ERROR else error
+NOT_FOUND_EXIT_CODE = 127
 
 
 class AlertCommandRunner:
@@ -32,25 +26,26 @@ class AlertCommandRunner:
         self._command = command
         self._environment = environment
 
-    async def send(self, message: AlertMessage) -> str:
-        """Run the alert command once; log and return an error message, or return "" on success."""
+    async def send(self, message: AlertMessage) -> FaultText:
+        """Run the alert command once, and log and return any error.
+
+        The error's `cause` is the command's output, which may quote a token.
+        """
         environment = {**self._environment, **message.environment()}
         try:
             result = await subprocesses.run(
                 ("/bin/sh", "-c", self._command), NOTIFICATION_TIMEOUT_S, environment, contained=True
             )
         except OSError as cause:
-            error, write = f"cannot be started ({cause.strerror})", log.error
+            error, write = FaultText(f"cannot be started ({cause.strerror})"), log.error
         else:
             if result.code == 0:
-                return ""
+                return NO_FAULT
             if result.code is None:
-                error, write = f"timed out after {NOTIFICATION_TIMEOUT_S}s", log.error
+                error, write = FaultText(f"timed out after {NOTIFICATION_TIMEOUT_S}s"), log.error
             else:
-                error, write = (
-                    OUTPUT_SEPARATOR.join(filter(None, (result.outcome, result.last_line))),
-                    log.warning,
-                )
+                hint = ", so a program is missing" if result.code == NOT_FOUND_EXIT_CODE else ""
+                error, write = FaultText(result.outcome + hint, result.last_line), log.warning
         fields = {"jobs": len(message.jobs), "bytes": len(message.text.encode())}
         write("the hook %s %s", self._command, error, extra={"fields": fields})
         return error

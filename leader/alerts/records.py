@@ -2,8 +2,9 @@
 
 import json
 import re
-from collections.abc import Iterable
-from dataclasses import asdict, replace
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from itertools import chain
 from typing import Any
 
@@ -14,69 +15,99 @@ from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.sanitize import printable
 from leader.base.validators import clamp_int, require_name
 from leader.model.cluster_state import DeliveryFailure, ScanHistory
-from leader.problems.model import NEWER_KINDS, V3_ALERT_KINDS, V4_ALERT_KINDS, AlertResolution, Problem
+from leader.problems.kinds import PROPERTIES, AlertTable
+from leader.problems.model import AlertResolution, Problem
 from leader.records.model import ReplicatedTable, ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 
 MAX_FIELD_CHARS = 1200
 MAX_ALERT_CHARS = 72_000
 MAX_FAILURES_PER_NODE, MAX_ERROR_CHARS, MAX_FAILURES_CHARS = 10, 300, 50_000
-KNOWN_COMMAND = re.compile(
-    r"journalctl -u leader"
-    r"|leader (?:status|doctor|history|jobs|config (?:check|show|test-alert))"
-    r"|leader (?:jobs|job logs) (?:-- -|(?!-))[\w.-]*"
-    r"|leader quorum(?: --ssh USER@[\w.-]+)+(?: \.\.\.)?",
+MAX_STORED_NAMES = 200
+COMMAND_WITH_ARGUMENTS = re.compile(
+    r"leader (?:jobs|job logs) (?:-- -|(?!-))[\w.-]*|leader quorum(?: --ssh USER@[\w.-]+)+(?: \.\.\.)?",
     re.ASCII,
 )
-"""The commands that a stored alert may recommend: all that a `Problem` can have."""
+DECLARED_COMMANDS = frozenset(properties.command for properties in PROPERTIES.values())
+OPTIONAL_TEXTS = ("fault", "cause", "note", "advice", "variant", "label")
+OPTIONAL_NAME_LISTS = ("nodes", "jobs")
 
 
 class SplitAlertTable:
-    """All alerts as one table. Each kind is stored where the versions that do not detect it cannot see it.
+    """All alerts as one table. Each is stored in the table that its kind declares."""
 
-    Such a version would report the alert as resolved as soon as it became the sender.
-    """
+    def __init__(self, tables: Mapping[str, ReplicatedTable[Alert]]) -> None:
+        self._tables = tables
 
-    def __init__(
-        self,
-        common: ReplicatedTable[Alert],
-        node_faults: ReplicatedTable[Alert],
-        v3: ReplicatedTable[Alert],
-        v4: ReplicatedTable[Alert],
-    ) -> None:
-        self._common, self._node_faults, self._v3, self._v4 = common, node_faults, v3, v4
+    def __iter__(self) -> Iterator[str]:
+        return chain.from_iterable(self._tables.values())
 
     def get(self, key: str, /) -> Alert | None:
         """Return the alert stored under `key`, or None."""
-        return self._common.get(key) or self._node_faults.get(key) or self._v3.get(key) or self._v4.get(key)
+        for table in self._tables.values():
+            if alert := table.get(key):
+                return alert
+        return None
 
     def values(self) -> Iterable[Alert]:
         """Return all alerts."""
-        return chain(self._common.values(), self._node_faults.values(), self._v3.values(), self._v4.values())
+        return chain.from_iterable(table.values() for table in self._tables.values())
 
     def put(self, key: str, value: Alert) -> None:
         """Store an alert in the table of its kind."""
-        if value.problem.kind in V4_ALERT_KINDS:
-            self._v4.put(key, value)
-        elif value.problem.kind in V3_ALERT_KINDS:
-            self._v3.put(key, value)
-        else:
-            (self._node_faults if value.problem.kind in NEWER_KINDS else self._common).put(key, value)
+        self._tables[value.problem.properties.table].put(key, value)
 
 
 def open_alert_tables(records: SharedRecordStore, mutes: ReplicatedTable[MuteEntries]) -> AlertTables:
     """Create the replicated tables that hold the alerting state, and load their saved records."""
     return AlertTables(
-        SplitAlertTable(*map(records.table, ALERT_SCHEMAS)),
+        SplitAlertTable({schema.name: records.table(schema) for schema in ALERT_SCHEMAS}),
         records.table(BASELINE_SCHEMA),
         records.table(DELIVERY_FAILURE_SCHEMA),
         mutes,
     )
 
 
+def _encode_problem(problem: Problem) -> dict[str, Any]:
+    """Encode the public fields, and the optional ones if they are known and there is room for them."""
+    public = problem.to_json()
+    public |= {name: public[name][:MAX_FIELD_CHARS] for name in ("message", "location")}
+    optional = {name: getattr(problem, name)[:MAX_FIELD_CHARS] for name in OPTIONAL_TEXTS}
+    optional |= {name: getattr(problem, name)[:MAX_STORED_NAMES] for name in OPTIONAL_NAME_LISTS}
+    optional["job_count"] = problem.job_count
+    whole = public | {name: value for name, value in optional.items() if value}
+    return public if problem.is_plain or _is_too_large(whole) else whole
+
+
+def _decode_problem(document: dict[str, Any]) -> Problem:
+    problem = Problem.from_json(document)
+    if not (problem.command in DECLARED_COMMANDS or COMMAND_WITH_ARGUMENTS.fullmatch(problem.command)):
+        # Anyone with the Redis password can store an alert, and its reader may paste the command as root.
+        problem = replace(problem, command="")
+    if problem.run:
+        require_name(problem.run)
+    if problem.at_ms < 0 or _is_too_large(problem.to_json()):
+        raise ValueError("invalid problem")
+    # An older agent drops the optional fields. An error in them must not delete the record either.
+    with suppress(KeyError, TypeError, ValueError, OverflowError):
+        values: dict[str, Any] = {
+            name: str(document.get(name, ""))[:MAX_FIELD_CHARS] for name in OPTIONAL_TEXTS
+        }
+        for name in OPTIONAL_NAME_LISTS:
+            values[name] = tuple(map(require_name, document.get(name, ())[:MAX_STORED_NAMES]))
+        if values["fault"]:
+            return replace(
+                problem, **values, job_count=clamp_int(document.get("job_count", 0)), is_plain=False
+            )
+    return problem
+
+
+def _is_too_large(problem: dict[str, Any]) -> bool:
+    return len(json.dumps(problem)) > MAX_ALERT_CHARS // 2  # the other half is for the deliveries
+
+
 def _encode_alert(alert: Alert) -> object:
-    texts = alert.problem.message[:MAX_FIELD_CHARS], alert.problem.location[:MAX_FIELD_CHARS]
-    return asdict(replace(alert, problem=replace(alert.problem, message=texts[0], location=texts[1])))
+    return vars(alert) | {"problem": _encode_problem(alert.problem)}
 
 
 def _decode_alert(document: dict[str, Any]) -> Alert:
@@ -86,16 +117,8 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
         )
         for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
     }
-    problem = Problem.from_json(document["problem"])
-    if not KNOWN_COMMAND.fullmatch(problem.command):
-        # Anyone with the Redis password can store an alert, and its reader may paste the command as root.
-        problem = replace(problem, command="")
-    if problem.run:
-        require_name(problem.run)
-    if problem.at_ms < 0 or len(json.dumps(asdict(problem))) > MAX_ALERT_CHARS // 2:  # room for deliveries
-        raise ValueError("invalid problem")
     return Alert(
-        problem,
+        _decode_problem(document["problem"]),
         clamp_int(document["raised_ms"]),
         clamp_int(document["episode"]),
         bool(document["is_flapping"]),
@@ -135,7 +158,7 @@ def _decode_scan_history(document: dict[str, Any]) -> ScanHistory:
 
 
 ALERT_SCHEMA = ReplicatedTableSchema(
-    "alerts",
+    AlertTable.V1,
     3 * MAX_JOBS,
     MAX_ALERT_CHARS,
     _encode_alert,
@@ -143,10 +166,10 @@ ALERT_SCHEMA = ReplicatedTableSchema(
     is_pinned=lambda alert: not alert.is_closed,
     old_max_records=3000,
 )
-NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000 + MAX_LINES)
-V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="alerts-v3", max_records=50, old_max_records=None)
+NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V2, max_records=1000 + MAX_LINES)
+V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V3, max_records=50, old_max_records=None)
 """It is small because the stamps of all tables must fit into one Redis reply."""
-V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name="alerts-v4", max_records=300)
+V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.V4, max_records=300)
 ALERT_SCHEMAS = (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history

@@ -5,19 +5,11 @@ from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.runs import RunState
 from leader.problems.crontab_problems import is_hidden_by_broken_file
-from leader.problems.model import FAILURE_KINDS, AlertResolution, Problem, ProblemKind
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemScope
+from leader.problems.model import AlertResolution, Problem
 from leader.problems.node_problems import find_scan_resolution
 from leader.problems.service_problems import find_service_resolution
 from leader.problems.spare_leader import find_spare_leader_resolution
-
-CRON_KINDS = (
-    ProblemKind.CRON_DOWN,
-    ProblemKind.CRONTAB,
-    ProblemKind.USER_REFUSED,
-    ProblemKind.DRIFT,
-    ProblemKind.LEADER_NOT_READY,
-)
-"""These are detected from the nodes' inventories and cron reports."""
 
 
 def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:  # noqa: PLR0911 - one for each case
@@ -53,7 +45,10 @@ def _may_be_hidden(state: ClusterState, problem: Problem) -> bool:
     """Return whether a problem may be undetected although it has not gone away."""
     if (problem.job, problem.election) in state.faulty_jobs:  # it could not be evaluated
         return True
-    if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
+    needs_cron = (
+        problem.properties.scope is ProblemScope.CRONTABS or problem.kind == ProblemKind.LEADER_NOT_READY
+    )
+    if needs_cron and not state.is_cron_state_complete:
         return True
     # An older sender still detects such a problem, and would raise its alert again.
     return is_hidden_by_broken_file(state, problem)

@@ -9,7 +9,6 @@ from collections.abc import Collection, Iterable
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Alert, Notification
 from leader.base.durations import MINUTE_MS
 from leader.model.cluster_state import ClusterState
-from leader.problems.model import LOCAL_KINDS
 
 ATTEMPTS_BEFORE_TAKEOVER = 2
 MAX_STAGGER_TIMEOUTS = 1.5
@@ -51,8 +50,8 @@ def current_outage_senders(
 
 
 def has_joint_recovery(state: ClusterState, alert: Alert) -> bool:
-    """Return whether an alert of `LOCAL_KINDS` is over. One node sends that for all its reporters."""
-    if alert.problem.kind not in LOCAL_KINDS or not alert.is_over(state.now_ms):
+    """Return whether the alert of a local problem is over. One node sends that for all its reporters."""
+    if not alert.problem.is_local or not alert.is_over(state.now_ms):
         return False
     # An older node sends its own recovery at once, and those of other nodes only by a takeover.
     return not any(node in state.alive for node in state.nodes_without_v4_alerts)

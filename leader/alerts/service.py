@@ -10,7 +10,7 @@ from leader.alerts import notifications
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
-from leader.alerts.notifications import AlertCommandRunner, without_output
+from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import MAX_FAILURES_PER_NODE
 from leader.alerts.summary import format_summary
 from leader.base import clock
@@ -80,7 +80,7 @@ class AlertService:
     def delivery_problem(self) -> str:
         """A warning about the first failing alert command in the cluster, or an empty string."""
         failures = self._delivery_failures()
-        return describe_delivery_failure(failures[0], clock.wall_ms()) if failures else ""
+        return str(describe_delivery_failure(failures[0], clock.wall_ms())) if failures else ""
 
     def job_problems(self) -> Steps[list[Problem]]:
         """Return the current problems of the jobs. This uses no I/O."""
@@ -109,7 +109,7 @@ class AlertService:
             if not error:
                 receiver.attempts.record_test_success()
         await self._check_programs()
-        return errors
+        return list(map(str, errors))
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Check for problems periodically and send alerts, until cancelled.
@@ -184,7 +184,7 @@ class AlertService:
         """Try the messages in order until the receiver accepts one."""
         error = ""
         for message in messages:
-            error = await receiver.send(message)
+            error = (await receiver.send(message)).fault  # every user can read it, so the output is left out
             if not error:
                 steps = self._engine.record_delivery(receiver.name, message.notifications, clock.wall_ms())
                 await run_in_slices(steps, owner=receiver)
@@ -192,7 +192,6 @@ class AlertService:
                 break
         else:
             due = messages[0].notifications
-            error = without_output(error)  # every user of every node can read it
             receiver.attempts.record_failure(due, error, clock.wall_ms(), is_first_sender=is_first_sender)
         receiver.is_busy = False
         self._publish_failures()

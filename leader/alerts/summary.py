@@ -12,7 +12,8 @@ from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.base.steps import Steps
 from leader.model.cluster_state import ClusterState
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 
 TARGET_CHARS = 100
 """Only the first clause may exceed this."""
@@ -73,7 +74,7 @@ def _merge(clauses: Iterable[Clause]) -> Iterator[Clause]:
         if not first.subject:
             text = first.text
         elif count == 1:
-            text = f"{first.subject} {first.text}"
+            text = first.sentence or f"{first.subject} {first.text}"
         else:
             is_pair = len(others) == count - 1 == 1
             rest = others[0].subject if is_pair else format_count(count - 1, "other")

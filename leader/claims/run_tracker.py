@@ -20,6 +20,7 @@ from leader.claims.run_reports import RedisJobRequestWorker, RedisRunReportWrite
 from leader.claims.runs import ClaimTableLimit, ReportRunOutcome
 from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
+from leader.model.faults import NO_FAULT, FaultText
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.runs import FINISHED_STATES, RunRecord, RunState
 
@@ -257,15 +258,16 @@ class JobRunTracker:
         """Return the local runs whose process is connected to the agent."""
         return [local.run for local in self._local_runs.values() if local.is_connected]
 
-    def connection_limit_warning(self) -> str:
-        """Return a warning if local runs have found no free connection, or else an empty string."""
+    def connection_limit_warning(self) -> FaultText:
+        """Return a warning if local runs have found no free connection."""
         limits = [run.exceeded_limit for run in self._local_runs.values() if run.exceeded_limit is not None]
         if not limits:
-            return ""
+            return NO_FAULT
         advice = "run fewer jobs at once" if limits[0] >= MAX_JOBS else "raise the agent's open-file limit"
-        return (
+        return FaultText(
             f"the running jobs on {self._node} exceed its limit of {limits[0]} connections, "
-            f"so {len(limits)} of them must poll the agent: {advice}"
+            f"so {len(limits)} of them must poll the agent",
+            advice=advice,
         )
 
     def running(self, election: str) -> dict[str, str]:

@@ -10,7 +10,8 @@ from leader.base.durations import SECOND_NS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
-from leader.problems.model import ProblemKind, ProblemReport
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import ProblemReport
 from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.problems.verdict import Verdict
 from leader.tui.decode import read_agent, read_history, read_job, read_verdict

@@ -14,7 +14,7 @@ from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_safeguards, fetch_verdict
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
-from leader.problems.model import ProblemKind
+from leader.problems.kinds import ProblemKind
 from leader.problems.verdict import Verdict
 from leader.tui.decode import read_agent, read_history
 from leader.tui.health import evaluate_health

@@ -151,7 +151,7 @@ def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Docto
             "or CONFIG REWRITE)",
         )
     if probe.problem and not (probe.missing and probe.problem.kind is RedisProblemKind.NO_PERMISSION):
-        summary, _, remedy = probe.problem.message.partition("; ")
+        summary, remedy = probe.problem.fault, probe.problem.advice
         if quorum.has_redis_service and probe.problem.kind is RedisProblemKind.REFUSED:
             remedy = (
                 "run on its machine: systemctl enable --now leader-redis; "

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.model import Problem
 from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardState
 
 SAFEGUARD_OFF = "safeguard-off"
@@ -14,29 +14,17 @@ IMPACTS: dict[str, str] = {
     SafeguardName.CRASH_SURVIVAL: "the other nodes stop waiting for a run before the next leader is elected",
     SafeguardName.ALERT_DELIVERY: "alerts are late, or nobody is told about failed and missed runs",
 }
-PROBLEM_IMPACTS: dict[str, str] = {
-    ProblemKind.BARRED: "it cannot take over",
-    ProblemKind.QUORUM_CHANGE: "elections may need both server lists, and no other change can begin",
-    ProblemKind.FEATURE_DOWN: "elections and jobs continue without these features",
-    ProblemKind.STORAGE: "this node may lack jobs' results and disables, and may not start catch-up jobs",
-    ProblemKind.JOB_LIMIT: "beyond the limit, jobs lose their history",
-}
-DEFAULT_REMEDIES: dict[str, str] = {ProblemKind.QUORUM_CHANGE: "repeat the command that began it"}
-SAFEGUARD_OF_PROBLEM: dict[str, str] = {
-    ProblemKind.UNDELIVERED: SafeguardName.ALERT_DELIVERY,
-    ProblemKind.SCAN_INCOMPLETE: SafeguardName.MISSED_RUNS,
-}
 
 
 def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem]) -> Iterator[DoctorFinding]:
     """Report the agent's view. A safeguard that is off is only a note, unless `leader health` warns too."""
-    broken = {SAFEGUARD_OF_PROBLEM.get(problem.kind) for problem in problems}
+    broken = {problem.properties.breaks_safeguard for problem in problems}
     for safeguard in safeguards:
         if safeguard.state == SafeguardState.OFF:
             yield _safeguard_finding(safeguard, is_fault=safeguard.name in broken)
     for problem in problems:
-        if impact := PROBLEM_IMPACTS.get(problem.kind):
-            remedy = problem.command or DEFAULT_REMEDIES.get(problem.kind, "see: journalctl -u leader")
+        if impact := problem.properties.impact:
+            remedy = problem.command or problem.properties.remedy
             yield DoctorFinding(
                 FindingSeverity.WARNING, "safeguard-weakened", problem.message, impact, remedy
             )

@@ -18,6 +18,7 @@ from leader.job_history.run_control import JobRunControl
 from leader.job_history.status_builder import ClusterCrontabLines, job_status, run_status
 from leader.job_history.store import JobHistoryStore
 from leader.membership.entry import JOB_CAPACITY, JOB_CONTROL, JOB_STOP
+from leader.model.faults import FaultText
 from leader.model.inventory import CronGuardCommand
 from leader.model.job_history import FAILURE_STATES, JobHistoryEntry
 from leader.model.job_status import (
@@ -96,7 +97,7 @@ class JobManagementService:
 
         keys = {key for key in self.history.jobs() if only in ("", key[0])} | lines.jobs.keys()
         jobs = yield from collect(status_of, sorted(keys))
-        problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
+        problems = self._outdated_nodes(), str(self._records.problem), str(self.limit_warning())
         return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
 
     def jobs_named(self, name: str) -> tuple[JobStatus, ...]:
@@ -132,8 +133,8 @@ class JobManagementService:
     def _outdated_nodes(self, feature: str = JOB_CONTROL) -> tuple[str, ...]:
         return tuple(sorted(self._cluster.nodes_without(feature) & self._cluster.alive()))
 
-    def limit_warning(self) -> str:
-        """Return a warning if the jobs are near or past a limit, or else an empty string."""
+    def limit_warning(self) -> FaultText:
+        """Return a warning if the jobs are near or past a limit."""
         older_nodes = self._outdated_nodes(JOB_CAPACITY)
         return self.history.limit_warning(older_nodes) or self._jobs.runs.connection_limit_warning()
 

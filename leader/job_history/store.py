@@ -21,6 +21,7 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
 from leader.job_history.crontab_jobs import CrontabJobs
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OLD_MAX_JOB_HISTORIES, record_key
+from leader.model.faults import NO_FAULT, FaultText
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_MS
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
 from leader.model.job_history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
@@ -156,8 +157,8 @@ class JobHistoryStore:
         """Return the number of stored histories that are marked as protected from eviction."""
         return self._table.pinned_count
 
-    def limit_warning(self, older_nodes: Collection[str] = ()) -> str:
-        """Return a warning if the history is almost full of protected jobs, or else an empty string.
+    def limit_warning(self, older_nodes: Collection[str] = ()) -> FaultText:
+        """Return a warning if the history is almost full of protected jobs.
 
         `older_nodes` are the live nodes whose release has a lower limit.
         """
@@ -167,12 +168,13 @@ class JobHistoryStore:
             limit = f"of the older version on {', '.join(older_nodes)} holds at most {OLD_MAX_JOB_HISTORIES}"
             advice = "upgrade it"
         else:
-            return ""
+            return NO_FAULT
         if self._may_evict_protected_jobs():
             limit += ", so some results are dropped and some missed runs go undetected"
-        return (
+        return FaultText(
             f"{self.protected_count()} jobs are scheduled, running, failing, disabled or within their gap, "
-            f"and the history {limit}: {advice}"
+            f"and the history {limit}",
+            advice=advice,
         )
 
     def _is_near_limit(self, limit: int) -> bool:

@@ -59,7 +59,9 @@ def publish_missed_run(event_bus: AgentEventBus, key: JobKey, due_ms: int) -> No
     event_bus.publish("job-missed", message, level=logging.WARNING, job=key[0], election=key[1], due=due)
 
 
-def publish_uncertain_runs(event_bus: AgentEventBus, report: PossiblyMissedRunsReport, term: int) -> None:
+def publish_uncertain_runs(
+    event_bus: AgentEventBus, report: PossiblyMissedRunsReport, runs: Sequence[GuardedCrontabLine], term: int
+) -> None:
     """Publish the event about `is-leader` runs that may be lost. `term` is the new leader's."""
     event_bus.publish(
         "runs-uncertain",
@@ -71,5 +73,7 @@ def publish_uncertain_runs(event_bus: AgentEventBus, report: PossiblyMissedRunsR
         until=report.until,
         previous=report.previous,
         jobs=",".join(report.jobs),
+        count=len(runs),
+        location=min(runs, key=lambda line: line.schedule.runs_per_month).location,
         reason=report.message,
     )

@@ -217,7 +217,7 @@ class PossiblyMissedRunRecorder:
         report = build_report(election, period, runs, cause)
         self._reports.append(report)
         if report.successor == self._node:
-            publish_uncertain_runs(self._event_bus, report, period.term)
+            publish_uncertain_runs(self._event_bus, report, runs, period.term)
 
     # The checkpoints.
 

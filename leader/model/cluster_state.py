@@ -16,6 +16,7 @@ from leader.base.snapshot import (
 )
 from leader.base.steps import Steps
 from leader.model.cron_readiness import NodeCronReadinessFault
+from leader.model.faults import NO_FAULT, FaultText
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory
 from leader.model.job_status import JobDisableRecord, LateRunForecast
@@ -107,8 +108,10 @@ class ClusterState:
     started_ms: int = 0
     """Since when this node has been observing the cluster."""
     cron_faults: Sequence[NodeCronReadinessFault] = ()
-    storage_problem: str = ""
-    limit_warning: str = ""
+    server_faults: Mapping[str, FaultText] = field(default_factory=dict)
+    """The `problem` of each Redis server in `view`, in parts."""
+    storage_problem: FaultText = NO_FAULT
+    limit_warning: FaultText = NO_FAULT
     outdated_nodes: Collection[str] = ()
     """The nodes of a release without the problem list."""
     nodes_without_line_history: Collection[str] = ()

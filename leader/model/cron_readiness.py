@@ -121,10 +121,14 @@ class NodeCronReadinessFault:
     def message(self) -> str:
         """A sentence that describes the fault and, if the node leads, why it does not hand over."""
         cause = self.state.describe(self.node, self.election)
+        return f"{cause}, and {self.describe_blocker()}" if self.blocker else cause
+
+    def describe_blocker(self) -> str:
+        """Say why the node does not hand over; return "" if nothing blocks that."""
         if self.blocker is None:
-            return cause
+            return ""
         block = CronHandoverBlock(self.blocker, self.blocking_jobs)
-        return f"{cause}, and {self.node} still leads {self.election} because {block.message}"
+        return f"{self.node} still leads {self.election} because {block.message}"
 
 
 def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[NodeCronReadinessFault]:

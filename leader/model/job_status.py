@@ -14,12 +14,6 @@ from leader.model.mutes import Mute
 TREND_DAYS = 30
 MAX_REASON_CHARS = 200
 
-STOPPED_JOBS = "they do not start until the file is repaired"
-UNGUARDED_JOBS = "failures of these jobs are not reported"
-UNGUARDED_RUNS = "runs have already started without the guard, and their failures are not reported"
-JOB_CONDITIONS = {STOPPED_JOBS: "ignored", UNGUARDED_JOBS: "unguarded", UNGUARDED_RUNS: "unguarded"}
-"""The state of a file's jobs, by the `detail` of its problem. The closed formats have no field for it."""
-
 
 @immutable
 class JobDisableRecord:

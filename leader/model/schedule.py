@@ -69,6 +69,12 @@ class Schedule:
     adjusts_for_dst: bool = False
     """Whether cron makes up for a time that summer time skips, and omits one that it repeats."""
 
+    @property
+    def runs_per_month(self) -> int:
+        """A rough number of runs, by which rare jobs can be told from frequent ones."""
+        days = min(self.days_of_month.bit_count(), 4 * self.days_of_week.bit_count())
+        return days * self.hours.bit_count() * self.minutes.bit_count()
+
     def due_times(self, zone: TimeZone, after_ms: int, until_ms: int) -> Iterator[int]:
         """Yield the scheduled times in (`after_ms`, `until_ms`], in order."""
         offset = zone.offset_ms

@@ -11,8 +11,8 @@ from leader.model.cluster_state import ClusterState
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import EVERY_MINUTE, Schedule
+from leader.problems.kinds import DOCTOR
 from leader.problems.model import list_names
-from leader.problems.node_problems import DOCTOR
 from leader.problems.safeguards import SafeguardReason, reason_on
 
 LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"

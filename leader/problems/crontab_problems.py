@@ -4,17 +4,15 @@ Nodes publish only a finding's code and location, because the doctor's own text 
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from leader.base.plurals import format_count
 from leader.model.cluster_state import ClusterState
 from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN, USER_REFUSED, CrontabIssue
-from leader.model.job_status import JOB_CONDITIONS, STOPPED_JOBS, UNGUARDED_JOBS, UNGUARDED_RUNS
 from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
 from leader.model.runs import JobKey
-from leader.problems.model import REFUSAL_CODES, Problem, ProblemKind, list_names
-from leader.problems.node_problems import DOCTOR
+from leader.problems.kinds import ProblemKind, ProblemVariant
+from leader.problems.model import BROKEN_FILE_DETAILS, REFUSAL_CODES, Problem, list_names
 
 MAX_SUBJECT_CHARS = 200
 MAX_NAMED_JOBS = 10
@@ -99,7 +97,7 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
             continue
         if node.status.cron_running is False and node.inventory.elections:
             message = f"cron is not running on {node.node}"
-            yield Problem(ProblemKind.CRON_DOWN, message, node=node.node, command=DOCTOR)
+            yield Problem(ProblemKind.CRON_DOWN, message, node=node.node)
         for finding in node.inventory.findings:
             findings.setdefault(finding, []).append(node.node)
         for line in node.inventory.refused_lines:
@@ -119,7 +117,7 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
             message = (
                 f"{list_names(sorted(jobs))} cannot start on {list_names(nodes)}: a crontab line is refused"
             )
-        yield _problem(finding, message)
+        yield _problem(finding, message, nodes)
 
 
 def describe_crontab_consequence(state: ClusterState, problem: Problem) -> str:
@@ -129,14 +127,6 @@ def describe_crontab_consequence(state: ClusterState, problem: Problem) -> str:
     code, _, file = problem.subject.partition(" ")
     consequence = CONSEQUENCES.get(code, "jobs in {file} may not run as intended").format(file=file)
     return f"{consequence}: {DESCRIPTIONS.get(code, f'leader doctor reports {code}')}"
-
-
-def urgent_delay_minutes(problem: Problem) -> int | None:
-    """Return the delay of the alert if a crontab stops or repeats jobs now; None for any other problem."""
-    if problem.kind != ProblemKind.CRONTAB or problem.detail not in JOB_CONDITIONS:
-        return None
-    # A deploy may pass through a broken state. But nothing else would report a run without its guard.
-    return 0 if problem.detail == UNGUARDED_RUNS else 1
 
 
 def is_hidden_by_broken_file(state: ClusterState, problem: Problem) -> bool:
@@ -176,7 +166,8 @@ def _file_faults(state: ClusterState) -> dict[str, _FileFault]:
 
 
 def _ignored_file(state: ClusterState, cause: CrontabIssue, nodes: Sequence[NodeCronSnapshot]) -> _FileFault:
-    names = list_names(_nodes_with(state, cause))
+    affected = _nodes_with(state, cause)
+    names = list_names(affected)
     fault = f"cron on {names} ignores {cause.file}: {IGNORED_FILE_REASONS.get(cause.code, cause.code)}"
     leaders = {entry.election: entry.leader for entry in state.view.elections}
     jobs = {
@@ -189,9 +180,9 @@ def _ignored_file(state: ClusterState, cause: CrontabIssue, nodes: Sequence[Node
     if not jobs:
         is_leader = any(node.node in leaders.values() for node in nodes)
         risk = "jobs cannot start" if is_leader else f"{names} cannot take over jobs"
-        return _FileFault(_problem(cause, fault), f"{risk}: cron ignores {cause.file}")
+        return _FileFault(_problem(cause, fault, affected), f"{risk}: cron ignores {cause.file}")
     stopped = f"{format_count(len(jobs), 'job')} {'has' if len(jobs) == 1 else 'have'} stopped"
-    problem = replace(_problem(cause, f"{fault}; {stopped}: {_list_jobs(jobs)}"), detail=STOPPED_JOBS)
+    problem = _problem(cause, fault, affected, f"{stopped}: {_list_jobs(jobs)}", ProblemVariant.JOBS_STOPPED)
     return _FileFault(problem, f"{stopped}: cron ignores {cause.file}")
 
 
@@ -204,10 +195,10 @@ def _second_shell(state: ClusterState, cause: CrontabIssue, nodes: Sequence[Node
     place = "on every node" if is_everywhere else f"unguarded on {list_names(names)}"
     running = f"{format_count(len(jobs), 'job')} now {'runs' if len(jobs) == 1 else 'run'} {place}"
     fault = f"a second SHELL= cancels the guard of {cause.file} on {list_names(names)}"
-    problem = _problem(cause, f"{fault}; {running}: {_list_jobs(jobs)}")
     since_ms = min(node.status.changed_ms for node in nodes) - MAX_SCAN_DELAY_MS
     was_due = any(any(line.due_times(since_ms, state.now_ms)) for line in lines)
-    problem = replace(problem, detail=UNGUARDED_RUNS if was_due else UNGUARDED_JOBS)
+    variant = ProblemVariant.RUNS_UNGUARDED if was_due else ProblemVariant.JOBS_UNGUARDED
+    problem = _problem(cause, fault, names, f"{running}: {_list_jobs(jobs)}", variant)
     return _FileFault(problem, f"{running}: second SHELL= in {cause.file}")
 
 
@@ -226,9 +217,20 @@ def _list_jobs(jobs: Collection[JobKey]) -> str:
     return ", ".join(names[:MAX_NAMED_JOBS]) + (f" and {more} more" if more > 0 else "")
 
 
-def _problem(finding: CrontabIssue, message: str) -> Problem:
+def _problem(
+    finding: CrontabIssue, fault: str, nodes: Sequence[str], advice: str = "", variant: str = ""
+) -> Problem:
     kind = ProblemKind.USER_REFUSED if finding.code == USER_REFUSED else ProblemKind.CRONTAB
-    return Problem(kind, message, subject=_subject(finding), location=finding.location, command=DOCTOR)
+    return Problem(
+        kind,
+        fault,
+        advice=advice,
+        variant=variant,
+        nodes=tuple(nodes),
+        subject=_subject(finding),
+        location=finding.location,
+        detail=BROKEN_FILE_DETAILS.get(variant, ""),
+    )
 
 
 def _subject(finding: CrontabIssue) -> str:

@@ -13,12 +13,12 @@ from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
 from leader.model.run_details import RunDetails
 from leader.model.runs import FINISHED_STATES, RunState
 from leader.model.stop_causes import StopCause
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind, ProblemVariant
+from leader.problems.model import Problem
 
 WARNING_WINDOW_MS = HOUR_MS
 """How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
 STUCK_SKIPS = 3
-FALSE_ALARM = "this may be a false alarm"
 PLANNED_ENDS = (LeadershipEndCause.HANDED_OVER, LeadershipEndCause.PAUSED, LeadershipEndCause.PREEMPTED)
 PLANNED_END_WINDOW_MS = 10_000
 """How long after its scheduled time cron may still be starting a job."""
@@ -58,7 +58,7 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
     """Build the `Problem` that reports a failed, stopped, interrupted or missed run of a job."""
     details = state.run_details(job.key, run.nonce)
     if run.state == RunState.MISSED:
-        outcome = f"was missed{_describe_miss(state, job, run)}{_describe_wrong_clock(state, run)}"
+        outcome = f"was missed{_describe_miss(state, job, run)}"
     elif run.state == RunState.STOPPED:
         outcome = _describe_stop(run, details)
     elif run.state == RunState.INTERRUPTED and details.stop_cause == StopCause.UNSAVED_START:
@@ -71,10 +71,13 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
     results = [other.state for other in job.runs if other.state in (RunState.DONE, *FAILURE_STATES)]
     failures = len(results) - results.count(RunState.DONE)
     detail = f"{failures} of its last {len(results)} runs did not succeed" if len(results) > 1 else ""
+    problem = _job_problem(state, job, run, run.state, outcome)
     if run.state == RunState.MISSED:  # see `Problem.forecast`
         forecast = state.late_run_forecast(job.key)
         detail = forecast.describe() if forecast else ""
-    return replace(_job_problem(state, job, run, ProblemKind(run.state), outcome), detail=detail)
+        if doubt := _describe_wrong_clock(state, run):
+            problem = replace(problem, advice=doubt, variant=ProblemVariant.WRONG_CLOCK)
+    return replace(problem, detail=detail)
 
 
 def late_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
@@ -139,7 +142,7 @@ def _describe_wrong_clock(state: ClusterState, run: JobHistoryEntry) -> str:
     # Another node's clock may have been corrected since it recorded the miss.
     if run.tick_ms - state.now_ms >= DEFAULT_GAP_MS:
         causes.append(f"the clock of {run.node or 'a node'} dated it in the future")
-    return next((f"; {FALSE_ALARM}: {cause}" for cause in causes if cause), "")
+    return next((f"this may be a false alarm: {cause}" for cause in causes if cause), "")
 
 
 def _describe_missing_leader(state: ClusterState, election: str, at_ms: int) -> str:

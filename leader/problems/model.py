@@ -3,94 +3,46 @@
 These classes are the JSON of `/v1/problems`. `problem_rules.py` computes the list.
 """
 
-from collections.abc import Mapping
-from dataclasses import fields, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from enum import StrEnum
-from typing import Any
+from typing import Any, ClassVar
 
 from leader.base.immutable import immutable
+from leader.model.faults import FaultText
+from leader.problems.kinds import KindProperties, ProblemKind, ProblemScope, ProblemVariant, properties_of
 
-WARNING, CRITICAL = "warning", "critical"
 MAX_LISTED_NAMES = 3
 REFUSAL_CODES = ("crontab-refused", "crontab-no-command")
 """The doctor's findings for a line that its guard rejects. A problem's `subject` begins with the code."""
-
-
-class ProblemKind(StrEnum):
-    """The types of problems that an agent reports. Clients must tolerate unknown types from newer agents."""
-
-    NO_MAJORITY = "no-majority"
-    NO_LEADER = "no-leader"
-    LEADER_NOT_READY = "leader-not-ready"
-    SERVER_DOWN = "server-down"
-    PAUSED = "paused"
-    UNFIT = "unfit"
-    BARRED = "barred"
-    UNDELIVERED = "undelivered"
-    FAILED = "failed"
-    STOPPED = "stopped"
-    INTERRUPTED = "interrupted"
-    MISSED = "missed"
-    STUCK = "stuck"
-    LOST_RUNS = "lost-runs"
-    CRON_DOWN = "cron-down"
-    DRIFT = "drift"
-    CRONTAB = "crontab"
-    USER_REFUSED = "user-refused"
-    STORAGE = "storage"
-    JOB_LIMIT = "job-limit"
-    INCIDENT = "incident"
-    UNCERTAIN_RUNS = "uncertain-runs"
-    NO_JOBS = "no-jobs"
-    QUORUM_CHANGE = "quorum-change"
-    FEATURE_DOWN = "feature-down"
-    SCAN_INCOMPLETE = "scan-incomplete"
-    LATE_START = "late-start"
-    CONFIG_REFUSED = "config-refused"
-    NO_SPARE = "no-spare"
-    SERVICE_DOWN = "service-down"
-    SERVICE_MOVED = "service-moved"
-
-
-FAILURE_KINDS = (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED, ProblemKind.MISSED)
-SERVICE_KINDS = (ProblemKind.SERVICE_DOWN, ProblemKind.SERVICE_MOVED)
-EVENT_KINDS = (
-    ProblemKind.UNCERTAIN_RUNS,
-    ProblemKind.NO_JOBS,
-    ProblemKind.LATE_START,
-    ProblemKind.SERVICE_MOVED,
-)
-"""Events cause one notification. They are never listed and have no recovery."""
-LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
-"""Only the affected node sees these, and it sends them without Redis. Their messages say "this node"."""
-NODE_FAULT_KINDS = (
-    ProblemKind.BARRED,
-    ProblemKind.QUORUM_CHANGE,
-    ProblemKind.UNDELIVERED,
-    ProblemKind.FEATURE_DOWN,
-    ProblemKind.SCAN_INCOMPLETE,
-    ProblemKind.CONFIG_REFUSED,
-    ProblemKind.NO_SPARE,
-)
-"""The problems of `node_problems.py`. Agents of version 0.2 raise no alerts for them."""
-NEWER_KINDS = (*NODE_FAULT_KINDS, ProblemKind.LATE_START)
-"""The kinds whose alerts version 0.2 must neither see nor send."""
-V3_ALERT_KINDS = (ProblemKind.CONFIG_REFUSED, ProblemKind.USER_REFUSED)
-"""The kinds of the third alert table, which version 0.3 must neither see nor send."""
-V4_ALERT_KINDS = (ProblemKind.NO_SPARE, *SERVICE_KINDS)
-"""The kinds of the fourth alert table, which version 0.4 must neither see nor send."""
+SETTINGS_SUBJECT = "settings"
+BROKEN_FILE_DETAILS: dict[str, str] = {
+    ProblemVariant.JOBS_STOPPED: "they do not start until the file is repaired",
+    ProblemVariant.JOBS_UNGUARDED: "failures of these jobs are not reported",
+    ProblemVariant.RUNS_UNGUARDED: (
+        "runs have already started without the guard, and their failures are not reported"
+    ),
+}
+"""The public JSON has no field for a variant, so these values of `detail` are its codes since release 0.5."""
+_VARIANTS_BY_DETAIL = {detail: variant for variant, detail in BROKEN_FILE_DETAILS.items()}
 
 
 @immutable
 class Problem:
     """A fault that needs an operator's attention, such as a failed job.
 
-    `manual/schemas/problems.json` describes the fields. Those that do not apply are empty.
+    `manual/schemas/problems.json` describes the public fields. Those that do not apply are empty, and
+    `severity` and `command` default to those of the kind. The message is built from the parts of `FaultText`.
     """
 
+    JSON_FIELDS: ClassVar = (
+        *("kind", "message", "severity", "election", "job", "node"),
+        *("subject", "location", "detail", "command", "run", "at_ms"),
+    )
+
     kind: str
-    message: str
-    severity: str = WARNING
+    fault: str
+    severity: str = ""
     election: str = ""
     job: str = ""
     node: str = ""
@@ -101,37 +53,72 @@ class Problem:
     run: str = ""
     at_ms: int = 0
 
+    cause: str = ""
+    note: str = ""
+    advice: str = ""
+    variant: str = ""
+    nodes: tuple[str, ...] = ()
+    """The affected nodes, if there can be several."""
+    jobs: tuple[str, ...] = ()
+    """The affected jobs, or the first of them, if there can be several."""
+    job_count: int = 0
+    label: str = ""
+    """What a summary calls the first of those jobs, if their names are generated."""
+    is_plain: bool = False
+    """Whether only the public fields are known, so that `fault` is the whole message."""
+
+    def __post_init__(self) -> None:
+        if not self.is_plain:
+            object.__setattr__(self, "severity", self.severity or self.properties.severity)
+            object.__setattr__(self, "command", self.command or self.properties.command)
+
+    @property
+    def properties(self) -> KindProperties:
+        """The properties that its kind declares."""
+        return properties_of(self.kind, self.variant)
+
+    @property
+    def message(self) -> str:
+        """The whole sentence."""
+        return str(FaultText(self.fault, self.cause, self.note, self.advice))
+
     @property
     def key(self) -> tuple[str, ...]:
         """The deduplication key for alerts. For example, all failures of one job share a key."""
-        if (
-            self.kind in SERVICE_KINDS
-        ):  # the alert stays open while the service fails on one node after another
-            return str(ProblemKind.SERVICE_DOWN), self.election, "", "", ""
-        kind = ProblemKind.FAILED if self.kind in FAILURE_KINDS else self.kind
-        return str(kind), self.election, self.job, self.node, self.subject
+        properties = self.properties
+        values = {"election": self.election, "job": self.job, "node": self.node, "subject": self.subject}
+        kind = properties.shares_alert_with or str(self.kind)
+        return kind, *[value if name in properties.key_fields else "" for name, value in values.items()]
+
+    @property
+    def is_local(self) -> bool:
+        """Whether only its node sees it. Its message then says "this node"."""
+        return self.properties.scope is ProblemScope.LOCAL
+
+    @property
+    def file(self) -> str:
+        """The crontab of a finding, whose `subject` consists of a code and a path."""
+        return self.subject.partition(" ")[2]
 
     @property
     def forecast(self) -> str:
         """Whether a missed run will start late, or "". The format is closed, so this is its `detail`."""
         return self.detail if self.kind == ProblemKind.MISSED else ""
 
-    @property
-    def fault(self) -> str:
-        """The message without its advice and its notes on the current state, for a problem that has ended."""
-        fault = self.message.partition("; ")[0]
-        if fault.count("(") > fault.count(")"):
-            fault = fault.rpartition(" (")[0]
-        # In the other kinds, a colon introduces the cause.
-        has_advice = self.kind in (ProblemKind.JOB_LIMIT, ProblemKind.BARRED, ProblemKind.STORAGE)
-        return fault.partition(": ")[0] if has_advice else fault
+    def to_json(self) -> dict[str, Any]:
+        """Return the public fields."""
+        return {name: getattr(self, name) for name in self.JSON_FIELDS}
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Problem":
-        """Decode a problem, ignoring unknown fields; raise KeyError or TypeError if it is invalid."""
-        if not all(isinstance(document[field.name], field.type) for field in fields(cls)):  # type: ignore[arg-type]  # str or int
+        """Decode the public fields, ignoring all others; raise KeyError or TypeError if they are invalid."""
+        values = {name: document[name] for name in cls.JSON_FIELDS}
+        if not all(isinstance(value, int if name == "at_ms" else str) for name, value in values.items()):
             raise TypeError("a problem has a field of the wrong type")
-        return cls(*(document[field.name] for field in fields(cls)))
+        variant = _VARIANTS_BY_DETAIL.get(values["detail"], "")
+        if (values["kind"], values["subject"]) == (ProblemKind.DRIFT, SETTINGS_SUBJECT):
+            variant = ProblemVariant.SETTINGS
+        return cls(fault=values.pop("message"), variant=variant, is_plain=True, **values)
 
 
 @immutable
@@ -156,10 +143,15 @@ class ProblemReport:
         return cls(document["node"], document["now_ms"], tuple(map(Problem.from_json, document["problems"])))
 
 
-def list_names(names: list[str]) -> str:
+def list_names(names: Sequence[str]) -> str:
     """Format names as a short list, such as "a, b, c and 2 more"."""
     more = len(names) - MAX_LISTED_NAMES
     return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")
+
+
+def names_are(names: Sequence[str]) -> str:
+    """Format names with their verb, such as "a is" or "a, b are"."""
+    return f"{list_names(names)} {'is' if len(names) == 1 else 'are'}"
 
 
 class AlertResolution(StrEnum):

@@ -1,22 +1,22 @@
 """The faults of one node that weaken the whole cluster, so that every node lists them and they raise alerts.
 
 The list is short on purpose: each is a fault in any cluster. A safeguard that may be off by choice, such as
-cron failover in an election with hooks, is only displayed (see `leader.safeguards`).
+cron failover in an election with hooks, is only displayed (see `safeguard_rules.py`).
 """
 
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from leader.base.durations import DAY_MS, format_duration
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
+from leader.model.faults import FaultText
 from leader.model.inventory import CrontabInventory, CrontabIssue, IncompleteScanReason
-from leader.problems.model import MAX_LISTED_NAMES, AlertResolution, Problem, ProblemKind
+from leader.problems.kinds import DOCTOR, TEST_ALERT, ProblemKind
+from leader.problems.model import MAX_LISTED_NAMES, AlertResolution, Problem
 from leader.problems.spare_leader import spare_leader_problems
 
-DOCTOR, TEST_ALERT = "leader doctor", "leader config test-alert"
 TWO_SERVERS = LeaseClaimBlockReason.TWO_SERVERS
-MAX_REFUSED_FILES = 20
-"""More alerts could overflow their table, and an evicted alert would be sent again."""
 SCAN_WARNING_MS = 7 * DAY_MS
 """After this time an incomplete scan counts as intended, or a deliberate line would warn forever."""
 SCAN_ERRORS: dict[str, str] = {
@@ -30,7 +30,7 @@ SCAN_ERRORS: dict[str, str] = {
 
 
 def node_problems(state: ClusterState) -> Iterator[Problem]:
-    """Yield the problems of `NODE_FAULT_KINDS`."""
+    """Yield the faults of the live nodes."""
     for rule in (_rejections, _quorum_change, _refused_files, _delivery, _failed_features, _incomplete_scans):
         yield from rule(state)
     yield from spare_leader_problems(state)
@@ -54,8 +54,10 @@ def _rejections(state: ClusterState) -> Iterator[Problem]:
         # Released programs read this problem's election, so there is one problem for each.
         for election in elections:
             role = f"leader of {election}" if len(elections) > 1 else "leader"
-            message = f"{node} cannot become {role}: {cause}"
-            yield Problem(ProblemKind.BARRED, message, election=election, node=node, command=command)
+            fault = f"{node} cannot become {role}"
+            yield Problem(
+                ProblemKind.BARRED, fault, cause=cause, election=election, node=node, command=command
+            )
 
 
 def _elections_of(state: ClusterState, node: str) -> list[str]:
@@ -92,9 +94,9 @@ def _quorum_change(state: ClusterState) -> Iterator[Problem]:
     others = [node.name for node in nodes if node.name != newest]
     options = [f"--ssh USER@{name}" for name in others[:MAX_LISTED_NAMES]]
     command = " ".join(["leader quorum", *options, *(["..."] if len(others) > len(options) else [])])
-    message = f"a quorum change is unfinished; unless it is still running, continue it on {newest}"
+    fault, advice = "a quorum change is unfinished", f"unless it is still running, continue it on {newest}"
     # Without an option, `leader quorum` only shows the state. A single node repeats its original command.
-    yield Problem(ProblemKind.QUORUM_CHANGE, message, command=command if others else "")
+    yield Problem(ProblemKind.QUORUM_CHANGE, fault, advice=advice, command=command if others else "")
 
 
 # A configuration file that will fail at the next restart.
@@ -102,10 +104,10 @@ def _quorum_change(state: ClusterState) -> Iterator[Problem]:
 
 def _refused_files(state: ClusterState) -> Iterator[Problem]:
     nodes = [node for node in sorted(state.alive) if state.conditions_of(node).is_config_refused]
-    for node in nodes[:MAX_REFUSED_FILES]:
+    for node in nodes:
         # Problems are public, and the reason may quote the file.
-        message = f"the configuration file on {node} cannot be reloaded, and will fail at the next restart"
-        yield Problem(ProblemKind.CONFIG_REFUSED, message, node=node, command="leader config check")
+        fault = f"the configuration file on {node} cannot be reloaded, and will fail at the next restart"
+        yield Problem(ProblemKind.CONFIG_REFUSED, fault, node=node)
 
 
 # An alert command that is missing or fails.
@@ -113,16 +115,14 @@ def _refused_files(state: ClusterState) -> Iterator[Problem]:
 
 def _delivery(state: ClusterState) -> Iterator[Problem]:
     for failure in state.delivery_failures:
-        message, subject = describe_delivery_failure(failure, state.now_ms), str(failure.number)
-        yield Problem(
-            ProblemKind.UNDELIVERED, message, node=failure.node, subject=subject, command=TEST_ALERT
-        )
+        text, subject = describe_delivery_failure(failure, state.now_ms), str(failure.number)
+        yield Problem(ProblemKind.UNDELIVERED, **asdict(text), node=failure.node, subject=subject)
     # A report that is derived from an agent's status has only this sentence.
     if state.view.untold and not state.delivery_failures:
-        yield Problem(ProblemKind.UNDELIVERED, state.view.untold, node=state.view.node, command=TEST_ALERT)
+        yield Problem(ProblemKind.UNDELIVERED, state.view.untold, node=state.view.node)
 
 
-def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
+def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> FaultText:
     """Name the node, the command's error and the age of the oldest undelivered alert."""
     if failure.oldest_ms is None:
         note = f"no alert is waiting; after a repair, run {TEST_ALERT} on {failure.node}"
@@ -130,7 +130,7 @@ def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
         age_ms = max(0, now_ms - failure.oldest_ms)
         note = f"the oldest undelivered alert is {format_duration(age_ms - age_ms % 1000)} old"
     error = f"on_trouble command {failure.number} {failure.error}"
-    return f"alerts cannot be delivered by {failure.node}: {error} ({note})"
+    return FaultText(f"alerts cannot be delivered by {failure.node}", error, note)
 
 
 # A failed feature of the agent.
@@ -139,8 +139,8 @@ def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
 def _failed_features(state: ClusterState) -> Iterator[Problem]:
     for node in sorted(state.alive):
         if features := state.conditions_of(node).failed_features:
-            message = f"features are down on {node}: {', '.join(features)}"
-            yield Problem(ProblemKind.FEATURE_DOWN, message, node=node, command="journalctl -u leader")
+            fault = f"features are down on {node}"
+            yield Problem(ProblemKind.FEATURE_DOWN, fault, cause=", ".join(features), node=node)
 
 
 # A scan that was complete and no longer is.
@@ -175,8 +175,8 @@ def _incomplete_scans(state: ClusterState) -> Iterator[Problem]:
         is_recent = state.now_ms - history.incomplete_since_ms < SCAN_WARNING_MS
         if is_recent and node.inventory.scan_errors and node.node in state.live_candidates:
             cause = describe_scan_error(node.inventory.scan_errors[0])
-            message = f"the crontab scan on {node.node} is no longer complete: {cause}"
-            yield Problem(ProblemKind.SCAN_INCOMPLETE, message, node=node.node, command=DOCTOR)
+            fault = f"the crontab scan on {node.node} is no longer complete"
+            yield Problem(ProblemKind.SCAN_INCOMPLETE, fault, cause=cause, node=node.node)
 
 
 def find_scan_resolution(state: ClusterState, node: str) -> AlertResolution | None:

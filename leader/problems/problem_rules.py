@@ -1,30 +1,24 @@
 """The rules that turn the cluster's state into its list of problems.
 
-They are stateless: `engine.py` measures how long a problem has lasted.
+They are stateless: `alerts/engine.py` measures how long a problem has lasted.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict
 
 from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
 from leader.base.steps import Steps, run_at_once
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, NodeConditions
+from leader.model.faults import FaultText
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.crontab_problems import crontab_problems, is_hidden_by_broken_file
+from leader.problems.drift import drift_problems
 from leader.problems.job_problems import WARNING_WINDOW_MS, job_problems
-from leader.problems.model import (
-    CRITICAL,
-    FAILURE_KINDS,
-    Problem,
-    ProblemKind,
-    ProblemReport,
-    list_names,
-)
-from leader.problems.node_problems import DOCTOR, node_problems
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
+from leader.problems.model import Problem, ProblemReport, list_names, names_are
+from leader.problems.node_problems import node_problems
 from leader.problems.service_problems import service_problems
-
-STATUS = "leader status"
 
 
 def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None) -> list[Problem]:
@@ -42,7 +36,7 @@ def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None)
         *(problem for problem in node_problems(state) if not is_hidden_by_broken_file(state, problem)),
         *of_jobs,
         *crontab_problems(state),
-        *_drift(state),
+        *drift_problems(state),
         *_storage(state),
         *_incidents(state),
     ]
@@ -102,30 +96,28 @@ def _leadership(state: ClusterState, of_jobs: Iterable[Problem]) -> Iterator[Pro
         jobs = outage_jobs(state, of_jobs)
         groups = ("this node saw no start of", list(state.unconfirmed_misses)), ("missed or failing", jobs)
         detail = "; ".join(f"{label}: {list_names(names)}" for label, names in groups if names)
-        yield Problem(
-            ProblemKind.NO_MAJORITY, view.verdict, CRITICAL, node=view.node, detail=detail, command=STATUS
-        )
+        yield Problem(ProblemKind.NO_MAJORITY, view.verdict, node=view.node, detail=detail)
     for entry in view.elections:
         if not entry.leader:
             name, unknown = entry.election, entry.unknown
-            message = f"who leads {name} is unknown: {unknown}" if unknown else f"nobody leads {name}"
-            yield Problem(ProblemKind.NO_LEADER, message, CRITICAL, name, command=STATUS)
+            text = f"who leads {name} is unknown" if unknown else f"nobody leads {name}"
+            yield Problem(ProblemKind.NO_LEADER, text, election=name, cause=unknown)
     for fault in state.cron_faults:
         if fault.blocker is not None:
-            yield Problem(
-                ProblemKind.LEADER_NOT_READY, fault.message, CRITICAL, fault.election, command=DOCTOR
-            )
+            text, blocker = fault.state.describe(fault.node, fault.election), fault.describe_blocker()
+            yield Problem(ProblemKind.LEADER_NOT_READY, text, election=fault.election, advice=blocker)
 
 
 def _servers(state: ClusterState) -> Iterator[Problem]:
     for server in state.view.instances:
-        if not server.votes:
-            message = server.problem or f"Redis server {server.name} has not responded within the last lease"
-            if nodes := state.nodes_lost_with(server):
-                # The advice about the server would not help a machine that is down.
-                lost = f"{list_names(nodes)} {'is' if len(nodes) == 1 else 'are'} down"
-                message = f"{lost}, and {message.partition('; ')[0]} ({_describe_reserves(state)})"
-            yield Problem(ProblemKind.SERVER_DOWN, message, subject=server.name, command=STATUS)
+        if server.votes:
+            continue
+        silence = f"Redis server {server.name} has not responded within the last lease"
+        text = state.server_faults.get(server.name) or FaultText(server.problem or silence)
+        if nodes := state.nodes_lost_with(server):
+            # The advice about the server would not help a machine that is down.
+            text = FaultText(f"{names_are(nodes)} down, and {text.fault}", note=_describe_reserves(state))
+        yield Problem(ProblemKind.SERVER_DOWN, **asdict(text), subject=server.name, nodes=tuple(nodes))
 
 
 def _describe_reserves(state: ClusterState) -> str:
@@ -145,54 +137,13 @@ def _this_node(state: ClusterState) -> Iterator[Problem]:
         yield Problem(ProblemKind.UNFIT, f"this node fails its health check: {view.unfit}", node=view.node)
 
 
-def _drift(state: ClusterState) -> Iterator[Problem]:
-    """Yield a problem wherever the candidate nodes differ in their crontab lines or `[jobs]` settings.
-
-    A node with no crontab line at all for an election is not reported: it is just the last choice for leader.
-    """
-    settings: dict[str, set[str]] = {}
-    for election in (entry.election for entry in state.view.elections):
-        candidates = state.candidates(election)
-        for node in candidates:
-            if node.status.settings_digest:
-                settings.setdefault(node.status.settings_digest, set()).add(node.node)
-        nodes = [node for node in candidates if node.is_known and node.has_lines(election)]
-        if message := _describe_drift(nodes, election, state.now_ms):
-            yield Problem(ProblemKind.DRIFT, message, election=election, command="leader jobs")
-    if len(settings) > 1:
-        message = f"the [jobs] settings differ between {_describe_groups(settings.values())}"
-        yield Problem(ProblemKind.DRIFT, message, subject="settings", command="leader config show")
-
-
-def _describe_drift(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> str:
-    by_inventory: dict[int, list[NodeCronSnapshot]] = {}
-    for node in nodes:
-        by_inventory.setdefault(id(node.inventory), []).append(node)
-    if len(by_inventory) <= 1:
-        return ""
-    zones = list({line.zone for first, *_ in by_inventory.values() for line in first.lines(election)})
-    zone_numbers = {zone: [zone.agrees_with(other, now_ms) for other in zones].index(True) for zone in zones}
-    versions: dict[frozenset[tuple[str, str, int]], list[str]] = {}
-    for same in by_inventory.values():
-        lines = ((line.job, line.schedule.text, zone_numbers[line.zone]) for line in same[0].lines(election))
-        versions.setdefault(frozenset(lines), []).extend(node.node for node in same)
-    if len(versions) == 1:
-        return ""
-    jobs = sorted({line[0] for line in frozenset.union(*versions) - frozenset.intersection(*versions)})
-    without_zones = {frozenset(line[:2] for line in version) for version in versions}
-    subject = "time zones" if len(without_zones) == 1 else "crontabs"
-    return f"the {subject} differ between {_describe_groups(versions.values())} for {list_names(jobs)}"
-
-
-def _describe_groups(groups: Iterable[Iterable[str]]) -> str:
-    return " and ".join(sorted(f"({list_names(sorted(group))})" for group in groups))
-
-
 def _storage(state: ClusterState) -> Iterator[Problem]:
     if state.storage_problem:
-        yield Problem(ProblemKind.STORAGE, state.storage_problem, node=state.view.node)
+        node = state.view.node
+        variant = ProblemVariant.SYNC_FAILING if state.conditions_of(node).is_sync_failing else ""
+        yield Problem(ProblemKind.STORAGE, **asdict(state.storage_problem), node=node, variant=variant)
     if state.limit_warning:
-        yield Problem(ProblemKind.JOB_LIMIT, state.limit_warning, command="leader jobs")
+        yield Problem(ProblemKind.JOB_LIMIT, **asdict(state.limit_warning))
 
 
 def _incidents(state: ClusterState) -> Iterator[Problem]:

@@ -12,8 +12,9 @@ from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
 from leader.model.inventory import CronGuardCommand, CrontabIssue, GuardedCrontabLine
 from leader.problems.catch_up_faults import catch_up_faults
+from leader.problems.kinds import DOCTOR, TEST_ALERT
 from leader.problems.model import list_names
-from leader.problems.node_problems import DOCTOR, TEST_ALERT, describe_scan_error, rejection_remedy
+from leader.problems.node_problems import describe_scan_error, rejection_remedy
 from leader.problems.safeguards import (
     Safeguard,
     SafeguardName,

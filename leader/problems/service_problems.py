@@ -4,14 +4,14 @@ An election has one alert for both, since their table is small. So each names on
 """
 
 from collections.abc import Iterator
-from itertools import groupby, islice
+from dataclasses import replace
+from itertools import groupby
 
 from leader.model.cluster_state import ClusterState
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, ServiceStatus
-from leader.problems.model import AlertResolution, Problem, ProblemKind, list_names
+from leader.problems.kinds import ProblemKind, properties_of
+from leader.problems.model import AlertResolution, Problem, list_names
 
-MAX_PROBLEMS = 200
-"""More alerts could overflow their table, and an evicted alert would be sent again."""
 BLOCKERS: dict[str, str] = {
     ServiceMoveBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
     ServiceMoveBlockReason.FAILS_WIDELY: "the service fails on three nodes",
@@ -25,19 +25,21 @@ BLOCKERS: dict[str, str] = {
 def service_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield a problem for each election whose leader reports a service as failing or absent."""
     down = [(service, own) for service in state.services if (own := service.on_leader) and own.is_down]
-    for _, of_election in islice(groupby(down, lambda pair: pair[0].election), MAX_PROBLEMS):
+    for _, of_election in groupby(down, lambda pair: pair[0].election):
         (service, report), *others = of_election
         if report.state is ServiceState.ABSENT:
-            fault = f"the leader {service.leader} has no `leader run` for it"
+            cause = f"the leader {service.leader} has no `leader run` for it"
         elif report.leftover:
-            fault = f"a drain stopped it on {service.leader}, but its process {report.leftover} has not ended"
+            cause = f"a drain stopped it on {service.leader}, but its process {report.leftover} has not ended"
         else:
-            fault = f"it fails on {service.leader}{_describe_exit(report)}"
-        message = f"service {service.name} is down: {fault}"
+            cause = f"it fails on {service.leader}{_describe_exit(report)}"
+        advice = ""
         if report.blocker in BLOCKERS:  # a newer release may have other reasons
-            message += f"; {service.leader} still leads {service.election} because {BLOCKERS[report.blocker]}"
+            advice = f"{service.leader} still leads {service.election} because {BLOCKERS[report.blocker]}"
         detail = f"also down: {list_names([other.name for other, _ in others])}" if others else ""
-        yield _problem(ProblemKind.SERVICE_DOWN, message, service, detail=detail)
+        yield replace(
+            _problem(ProblemKind.SERVICE_DOWN, service, "is down", cause), advice=advice, detail=detail
+        )
 
 
 def service_moves(state: ClusterState) -> list[Problem]:
@@ -51,10 +53,10 @@ def service_moves(state: ClusterState) -> list[Problem]:
             node = max(failed, key=lambda node: service.nodes[node].failed_ms)
             report = service.nodes[node]
             cause = f"it failed on {node}{_describe_exit(report)}"
-            message = f"service {service.name} moved to {service.leader}: {cause}"
-            moves.append(_problem(ProblemKind.SERVICE_MOVED, message, service, at_ms=report.failed_ms))
+            move = _problem(ProblemKind.SERVICE_MOVED, service, f"moved to {service.leader}", cause)
+            moves.append(replace(move, at_ms=report.failed_ms))
     latest = {move.election: move for move in sorted(moves, key=lambda move: move.at_ms)}
-    return list(latest.values())[:MAX_PROBLEMS]
+    return list(latest.values())[: properties_of(ProblemKind.SERVICE_MOVED).max_alerts]
 
 
 def find_service_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
@@ -79,14 +81,8 @@ def _describe_exit(report: ServiceReport) -> str:
     return " without starting" if report.exit_code is None else f" with exit code {report.exit_code}"
 
 
-def _problem(kind: str, message: str, service: ServiceStatus, *, detail: str = "", at_ms: int = 0) -> Problem:
+def _problem(kind: str, service: ServiceStatus, outcome: str, cause: str) -> Problem:
+    fault = f"service {service.name} {outcome}"
     return Problem(
-        kind,
-        message,
-        election=service.election,
-        node=service.leader,
-        subject=service.name,
-        detail=detail,
-        command="leader status",
-        at_ms=at_ms,
+        kind, fault, cause=cause, election=service.election, node=service.leader, subject=service.name
     )

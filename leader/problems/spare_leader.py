@@ -5,13 +5,11 @@ meant to stay, so there it is a fault.
 """
 
 from collections.abc import Iterator
-from itertools import islice
 
 from leader.model.cluster_state import ClusterState
-from leader.problems.model import AlertResolution, Problem, ProblemKind, list_names
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import AlertResolution, Problem, list_names
 
-MAX_PROBLEMS = 6
-"""More alerts could overflow their table, and an evicted alert would be sent again."""
 STOPPED_AGENT_REMEDY = (
     "run there: systemctl start leader (for a node that is gone for good: leader forget NODE)"
 )
@@ -42,7 +40,7 @@ def spare_leader_problems(state: ClusterState) -> Iterator[Problem]:
     if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
         return
     problems = (_find_problem(state, election) for election in sorted(state.known_candidates))
-    yield from islice(filter(None, problems), MAX_PROBLEMS)
+    yield from filter(None, problems)
 
 
 def _find_problem(state: ClusterState, election: str) -> Problem | None:
@@ -51,8 +49,8 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
     if not last or _is_machine_down(state, missing):
         return None
     cause = f"the agent has stopped on {list_names(missing)}"
-    message = f"no node can take over {election} from {last}: {cause}; {STOPPED_AGENT_REMEDY}"
-    return Problem(ProblemKind.NO_SPARE, message, election=election, command="leader status")
+    fault = f"no node can take over {election} from {last}"
+    return Problem(ProblemKind.NO_SPARE, fault, cause=cause, advice=STOPPED_AGENT_REMEDY, election=election)
 
 
 def _is_machine_down(state: ClusterState, missing: list[str]) -> bool:

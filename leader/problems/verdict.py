@@ -7,10 +7,9 @@ from leader.base.immutable import immutable
 from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
-from leader.problems.model import CRITICAL, Problem, ProblemKind, ProblemReport, list_names
+from leader.problems.kinds import CRITICAL, ProblemKind
+from leader.problems.model import Problem, ProblemReport, list_names
 
-PAST_KINDS = (ProblemKind.LOST_RUNS, ProblemKind.INCIDENT)
-"""The problems that are over, and stay listed for an hour."""
 PENDING_MESSAGE = "no verdict yet: the agent has just started or reloaded"
 
 
@@ -46,7 +45,7 @@ class Verdict:
             return []
         problems = self.report.problems
         kinds = {kind: rank for rank, kind in enumerate(dict.fromkeys(each.key[0] for each in problems))}
-        return sorted(problems, key=lambda p: (-severity_of(p), p.kind in PAST_KINDS, kinds[p.key[0]]))
+        return sorted(problems, key=lambda p: (-severity_of(p), p.properties.is_past, kinds[p.key[0]]))
 
     @property
     def folded_problems(self) -> list[Problem]:

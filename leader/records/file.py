@@ -20,6 +20,7 @@ from leader.base.durations import MINUTE_NS
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
+from leader.model.faults import NO_FAULT, FaultText
 from leader.records.model import STAMP_DIGITS, SharedRecord
 
 FILE_MODE = 0o600
@@ -51,16 +52,16 @@ class ReplicatedRecordDiskCopy:
         """The bytes that may be appended before a rewrite. The first write drops any torn line this way."""
         self._changed, self._urgent, self._attempted = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._attempted.set()
-        self._write_error = self._damage = ""
+        self._write_error = self._damage = NO_FAULT
         self._loaded_at = clock.now_ns()
         self._is_loading = True
         self._has_new_section = self._is_truncated = False
 
     @property
-    def problem(self) -> str:
-        """The reason why records cannot be saved or could not be loaded, or an empty string."""
+    def problem(self) -> FaultText:
+        """The reason why records cannot be saved or could not be loaded, if any."""
         is_recent = clock.now_ns() - self._loaded_at < DAMAGE_REPORT_NS
-        return self._write_error or (self._damage if is_recent else "")
+        return self._write_error or (self._damage if is_recent else NO_FAULT)
 
     def load(self) -> Iterator[SharedRecord | None]:
         """Yield the last intact version of each record in each section.
@@ -118,9 +119,9 @@ class ReplicatedRecordDiskCopy:
 
     def _report_damage(self, cause: str) -> None:
         if not self._damage:
-            self._damage = (
-                f"the job history in {self._path} {cause}, so the other nodes' copies replace it: "
-                "check the disk"
+            self._damage = FaultText(
+                f"the job history in {self._path} {cause}, so the other nodes' copies replace it",
+                advice="check the disk",
             )
             log.warning("%s", self._damage)
 
@@ -149,7 +150,7 @@ class ReplicatedRecordDiskCopy:
             except OSError as error:
                 self._on_write_error(error)
             else:
-                self._write_error = ""
+                self._write_error = NO_FAULT
             if not self._pending:
                 self._urgent.clear()
                 self._attempted.set()
@@ -180,9 +181,9 @@ class ReplicatedRecordDiskCopy:
             os.fsync(file.fileno())
 
     def _on_write_error(self, error: OSError) -> None:
-        message = (
-            f"the job history in {self._path} cannot be saved ({error.strerror}): "
-            "free up space, or make it writable"
+        message = FaultText(
+            f"the job history in {self._path} cannot be saved ({error.strerror})",
+            advice="free up space, or make it writable",
         )
         if not self._write_error:
             log.warning("%s", message)

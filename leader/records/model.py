@@ -10,7 +10,7 @@ A full table evicts unpinned records first, then those of the lowest priority, a
 order depends only on the records, so that no agent deletes a record that another one restores.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from leader.base.digests import blake2b_digest
@@ -114,6 +114,9 @@ class SharedRecordRequest(NamedTuple):
 
 class ReplicatedTable(Protocol[Value]):
     """A key-value table that is replicated to every agent and Redis server."""
+
+    def __iter__(self) -> Iterator[str]:
+        """Iterate over the keys."""
 
     def get(self, key: str, /) -> Value | None:
         """Return the value stored under `key`, or None."""

@@ -24,6 +24,7 @@ from leader.base.logs import log
 from leader.base.scheduling import wait_for_event
 from leader.election.rules.quorum import JointQuorum
 from leader.errors import Refused
+from leader.model.faults import NO_FAULT, FaultText
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord, SharedRecordRequest, Value
 from leader.records.redis_calls import MAX_PAGE_CHARS, MIN_PAGE_CHARS, call_records, read_record_stamps
@@ -124,21 +125,22 @@ class SharedRecordStore:
             listener()
 
     @property
-    def problem(self) -> str:
-        """The reason why this node cannot sync or save its records, or has not loaded them; or ""."""
+    def problem(self) -> FaultText:
+        """The reason why this node cannot sync or save its records, or has not loaded them, if any."""
         if not self.loaded.is_set():
-            return LOADING_MESSAGE
-        return "; ".join(filter(None, (self.sync_problem, self._file.problem)))
+            return FaultText(LOADING_MESSAGE)
+        of_sync, of_file = self.sync_problem, self._file.problem
+        return FaultText(of_sync.fault, of_sync.cause, note=str(of_file)) if of_sync else of_file
 
     @property
-    def sync_problem(self) -> str:
-        """The reason why the sync with a majority keeps failing while heartbeats work, or an empty string."""
+    def sync_problem(self) -> FaultText:
+        """The reason why the sync with a majority keeps failing while heartbeats work, if it does."""
         responding = self._responding()
         failing = [name for name, it in self._replicas.items() if it.keeps_failing and name in responding]
         # A lost majority is a problem of its own, and a failing minority stops nothing.
         if not self.has_majority() or self._voters.spare_votes(set(responding).difference(failing)) >= 0:
-            return ""
-        return f"{SYNC_FAILED_MESSAGE}: {self._replicas[failing[0]].error}"
+            return NO_FAULT
+        return FaultText(SYNC_FAILED_MESSAGE, self._replicas[failing[0]].error)
 
     def has_majority(self) -> bool:
         """Return whether a majority of the Redis servers currently answers heartbeats."""
@@ -185,7 +187,7 @@ class SharedRecordStore:
             self.wait_replicated(WRITE_TIMEOUT_S), self.wait_saved(WRITE_TIMEOUT_S)
         )
         if is_replicated:
-            return self.problem
+            return str(self.problem)
         return "no majority of the Redis servers confirmed the change: other nodes get it when they respond"
 
     async def wait_replicated(self, timeout_s: float) -> bool:

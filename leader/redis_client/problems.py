@@ -105,10 +105,16 @@ MAX_ERROR_CHARS, MAX_QUOTE_CHARS = 1000, 200
 
 @immutable
 class RedisProblem:
-    """A fault of one Redis server, with a message that includes the fix."""
+    """A fault of one Redis server, and its fix."""
 
     kind: RedisProblemKind
-    message: str
+    fault: str
+    advice: str = ""
+
+    @property
+    def message(self) -> str:
+        """The whole sentence."""
+        return f"{self.fault}; {self.advice}" if self.advice else self.fault
 
     def __str__(self) -> str:
         return self.message
@@ -159,8 +165,8 @@ def explain_error_reply(context: RedisErrorContext, text: str) -> RedisProblem:
         found = re.search(row.pattern, text)
         if found:
             details = {name: value or "" for name, value in found.groupdict().items()}
-            return RedisProblem(row.kind, _format_message(row.template, context, details))
-    return RedisProblem(RedisProblemKind.UNEXPECTED, _format_message(UNEXPECTED, context, {"text": text}))
+            return _build_problem(row.kind, row.template, context, details)
+    return _build_problem(RedisProblemKind.UNEXPECTED, UNEXPECTED, context, {"text": text})
 
 
 def explain_eligibility(context: RedisErrorContext, eligibility: str) -> RedisProblem:
@@ -170,30 +176,37 @@ def explain_eligibility(context: RedisErrorContext, eligibility: str) -> RedisPr
     """
     word, _, detail = eligibility.partition(":")
     kind, template = ELIGIBILITIES.get(word, ELIGIBILITIES["mode"])
-    return RedisProblem(kind, _format_message(template, context, {"detail": detail}))
+    return _build_problem(kind, template, context, {"detail": detail})
 
 
 def explain_timeout(context: RedisErrorContext, phase: str, timeout_ms: int) -> RedisProblem:
     """Describe a timeout in the given connection phase."""
     kind, template = _TIMEOUTS[phase]
-    return RedisProblem(kind, _format_message(template, context, {"timeout": str(timeout_ms)}))
+    return _build_problem(kind, template, context, {"timeout": str(timeout_ms)})
 
 
 def explain_failure(context: RedisErrorContext, error: BaseException) -> RedisProblem:
     """Convert a Redis connection error (DNS, socket, TLS or protocol) to a category and a user message."""
     for cause in _causes(error):
         if isinstance(cause, RedisTlsFileError):
-            return RedisProblem(RedisProblemKind.UNUSABLE_FILE, f"Redis server {context.name}: {cause}")
+            return RedisProblem(
+                RedisProblemKind.UNUSABLE_FILE,
+                f"Redis server {context.name}: {cause}",
+                "correct tls under [quorum]",
+            )
         if isinstance(cause, InvalidResponse):
-            return RedisProblem(RedisProblemKind.PROTOCOL, _format_message(_NOT_REDIS, context, {}))
+            return _build_problem(RedisProblemKind.PROTOCOL, _NOT_REDIS, context, {})
         if isinstance(cause, OSError):
             kind, template = _classify_os_error(cause, context)
-            return RedisProblem(kind, _format_message(template, context, {"detail": _detail(cause)}))
+            return _build_problem(kind, template, context, {"detail": _detail(cause)})
     kind, template = _describe_disconnect(context)
-    return RedisProblem(kind, _format_message(template, context, {}))
+    return _build_problem(kind, template, context, {})
 
 
-def _format_message(template: str, context: RedisErrorContext, details: dict[str, str]) -> str:
+def _build_problem(
+    kind: RedisProblemKind, template: str, context: RedisErrorContext, details: dict[str, str]
+) -> RedisProblem:
+    """Fill in a template of the form "fault; advice". It is split first, since a detail may be any text."""
     details = {key: printable(value, MAX_QUOTE_CHARS) for key, value in details.items()}
     named = details.get("command", "").lower()
     command = _SUBCOMMANDS.get(named, named)
@@ -210,7 +223,7 @@ def _format_message(template: str, context: RedisErrorContext, details: dict[str
         "command": command,
         "COMMAND": command.upper().replace("|", " "),
     }
-    return template.format_map(known)
+    return RedisProblem(kind, *(part.format_map(known) for part in template.split("; ", 1)))
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:

@@ -51,9 +51,7 @@ def _build(paths: _Paths, versions: _FileVersions) -> ssl.SSLContext:
         try:
             context = _cached(paths, versions) or client_context(*paths)
         except TlsFileError as error:
-            message = (
-                f"the TLS file {error.path} cannot be used (it {error.rule}); correct tls under [quorum]"
-            )
+            message = f"the TLS file {error.path} cannot be used (it {error.rule})"
             raise RedisTlsFileError(message) from error
         _contexts[paths] = versions, context
         return context

@@ -153,7 +153,8 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - dataclasses have
 
 @cache
 def _field_names(model: type) -> tuple[str, ...]:
-    return tuple(field.name for field in fields(model))
+    """Return the names of a dataclass's fields, or the attributes that it lists as `JSON_FIELDS`."""
+    return getattr(model, "JSON_FIELDS", None) or tuple(field.name for field in fields(model))
 
 
 def split_path(target: str) -> list[str]:

@@ -8,8 +8,6 @@ from leader.base.durations import SECOND_MS
 from leader.base.snapshot import JobView
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import (
-    JOB_CONDITIONS,
-    STOPPED_JOBS,
     CommandDifference,
     JobCrontabLineView,
     JobRunSummary,
@@ -18,7 +16,8 @@ from leader.model.job_status import (
     LateRunForecast,
     LateRunOutcome,
 )
-from leader.problems.model import FAILURE_KINDS, REFUSAL_CODES, Problem, ProblemKind
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
+from leader.problems.model import REFUSAL_CODES, Problem
 from leader.tui.formatting import cell, short_duration
 from leader.tui.table import EMPTY_VALUE, StyledText
 
@@ -36,7 +35,6 @@ RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", 
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
 DIFFERENCE_MARK = "*"
-REFUSAL_KINDS = (ProblemKind.CRONTAB, ProblemKind.USER_REFUSED)
 LONG_RUN_MS = 5 * SECOND_MS
 """A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
 
@@ -70,7 +68,7 @@ class JobStatusPresenter(NamedTuple):
     @property
     def is_refused(self) -> bool:
         """Whether no guard starts the job, because of its line, its file or its user."""
-        return self.problem is not None and self.problem.kind in REFUSAL_KINDS
+        return self.problem is not None and bool(self.problem.properties.job_state)
 
     @property
     def is_user_refused(self) -> bool:
@@ -162,7 +160,7 @@ class JobStatusPresenter(NamedTuple):
     def _condition(self) -> StyledText | None:
         """Return the state of the job itself, if that matters more than the result of its last run."""
         if self.problem and self.is_refused:
-            return StyledText(JOB_CONDITIONS.get(self.problem.detail, "refused"), "bold red")
+            return StyledText(self.problem.properties.job_state, "bold red")
         if self.problem and self.problem.kind == ProblemKind.STUCK:
             return StyledText("stuck", "bold red")
         if self.is_waiting:
@@ -272,14 +270,14 @@ def summarize_jobs(
             invalid_lines[problem.location] = problem
         elif problem.kind == ProblemKind.USER_REFUSED:  # one problem covers all such lines of a file
             refused_users[problem.location.rpartition(":")[0]] = problem
-        elif problem.kind == ProblemKind.CRONTAB and problem.detail in JOB_CONDITIONS:
-            broken_files[problem.subject.partition(" ")[2]] = problem
+        elif problem.kind == ProblemKind.CRONTAB and problem.variant:
+            broken_files[problem.file] = problem
 
     def problem_of(job: JobStatus) -> Problem | None:
         for line in job.lines:
             fault = broken_files.get(line.file) if line.next_run_ms is None else None
             # A scanned leader ignores no line. The file then stops only the jobs of another election.
-            if fault and (fault.detail != STOPPED_JOBS or job.election not in leaders):
+            if fault and (fault.variant != ProblemVariant.JOBS_STOPPED or job.election not in leaders):
                 return fault
         # An invalid line is never due. Another node may have a valid line at the same location.
         locations = (f"{line.file}:{line.number}" for line in job.lines if line.next_run_ms is None)

@@ -3,13 +3,14 @@
 Scripts read the piped tables by position, so new columns are only appended, and only the last has spaces.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from leader.base.clock import utc_iso
 from leader.base.setting_commands import add_job_user_command
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
-from leader.problems.model import Problem, ProblemKind, list_names
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem, list_names
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.job_list import DIFFERENCE_MARK, STATE_STYLES, JobStatusPresenter, has_refused_user
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
@@ -20,8 +21,6 @@ CrontabCommands = Mapping[JobCrontabLineView, str]
 BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
 UNTRACKED_NOTE = "the results of is-leader lines are unknown: leader-once records them"
 DIFFERENCE_NOTE = "its command differs between nodes"
-NODE_PROBLEMS = (ProblemKind.SERVER_DOWN, ProblemKind.PAUSED, ProblemKind.UNFIT, ProblemKind.INCIDENT)
-"""The problems that stop no job."""
 RUN_COLUMNS = (
     TableColumn("STATE"),
     TableColumn("NODE", min_width=8),
@@ -88,10 +87,15 @@ def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
     return table
 
 
-def job_notes(jobs: Sequence[JobStatusPresenter]) -> Iterator[StyledText]:
-    """Yield the job table's footnotes on problems, disabled jobs and jobs without run history."""
+def job_notes(
+    jobs: Sequence[JobStatusPresenter], described: Container[tuple[str, ...]] = ()
+) -> Iterator[StyledText]:
+    """Yield the job table's footnotes on problems, disabled jobs and jobs without run history.
+
+    `described` has the keys of the problems that the screen shows elsewhere.
+    """
     for job in jobs:
-        if message := unlisted_problem(job):
+        if job.problem and job.problem.key not in described and (message := unlisted_problem(job)):
             yield cell(message, "red")
         if job.status.disabled:
             yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
@@ -119,7 +123,7 @@ def unlisted_problem(job: JobStatusPresenter) -> str:
 def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:
     """Yield warnings about problems of the whole cluster, as opposed to those of a single job."""
     for problem in problems:
-        if not problem.job and problem.kind not in NODE_PROBLEMS:
+        if not problem.job and problem.properties.is_in_job_list:
             yield StyledText(describe_problem(problem, report.now_ms), "bold red")
     if not report.synced:
         yield StyledText("this may be out of date: the agent has not yet read the Redis servers", "yellow")

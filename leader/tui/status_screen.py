@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from leader.base.snapshot import ClusterStatusView, NodeView
 from leader.model.services import ServiceStatus
-from leader.problems.model import MAX_LISTED_NAMES, ProblemKind, list_names
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
 from leader.tui.formatting import cell, format_age
@@ -28,13 +29,6 @@ from leader.tui.verdict import MUTE_STYLE, describe_problem, verdict_lines, verd
 MIN_JOB_ROWS, MAX_JOB_ROWS = 4, 10
 """The job table shrinks as the list of problems grows, so that the verdict does not scroll away."""
 MAX_NAMED_NODES = 6
-KINDS_IN_PIPED_TABLES = (
-    ProblemKind.NO_MAJORITY,
-    ProblemKind.NO_LEADER,
-    ProblemKind.SERVER_DOWN,
-    ProblemKind.PAUSED,
-    ProblemKind.UNFIT,
-)
 
 
 def terminal_status(
@@ -67,7 +61,7 @@ def piped_status(
     lines = [
         StyledText(describe_problem(problem, verdict.report.now_ms))
         for problem in verdict.problems
-        if not problem.job and problem.kind not in KINDS_IN_PIPED_TABLES
+        if not problem.job and not problem.properties.is_in_status_tables
     ]
     if verdict.is_pending:
         lines.append(cell(verdict.summary))
@@ -110,18 +104,17 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator
     """Yield the first jobs, which are the most urgent ones."""
     if not jobs:
         return
-    messages = [message.text for message in verdict_messages(verdict)]
+    messages = verdict_messages(verdict)
     shown = jobs[: max(MIN_JOB_ROWS, MAX_JOB_ROWS - 2 * len(messages))]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
         shown = jobs
     yield job_table(shown, {})
     if len(shown) < len(jobs):
         yield StyledText(f"and {len(jobs) - len(shown)} more: leader jobs", "dim")
+    described = [message.problem for message in messages if message.problem]
     # The verdict has folded these into one line, which the notes must not undo.
-    messages += [problem.message for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
-    for note in job_notes(shown):
-        if not any(note.text in message for message in messages):
-            yield note
+    described += [problem for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
+    yield from job_notes(shown, {problem.key for problem in described})
 
 
 def _node_lines(view: ClusterStatusView) -> Iterator[StyledText]:

@@ -5,19 +5,12 @@ from itertools import groupby
 from typing import NamedTuple
 
 from leader.base.sanitize import printable
-from leader.problems.model import MAX_LISTED_NAMES, Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import MAX_LISTED_NAMES, Problem
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
 from leader.tui.formatting import NO_MAJORITY_CONSEQUENCE, cell, format_age
 from leader.tui.table import StyledText
 
-KINDS_WITH_COMMAND = (
-    ProblemKind.BARRED,
-    ProblemKind.QUORUM_CHANGE,
-    ProblemKind.FEATURE_DOWN,
-    ProblemKind.SCAN_INCOMPLETE,
-    ProblemKind.CONFIG_REFUSED,
-)
-"""The problems whose next step a reader would not guess."""
 MUTE_STYLE = "bold yellow"
 
 
@@ -35,6 +28,7 @@ class VerdictMessage(NamedTuple):
     severity: NagiosCheckSeverity
     text: str
     command: str = ""
+    problem: Problem | None = None
 
 
 def verdict_messages(
@@ -50,19 +44,19 @@ def verdict_messages(
         problems = list(group)
         listed = problems[:max_per_kind]
         for problem in listed:
-            command = "" if problem.kind in KINDS_WITH_COMMAND else printable(problem.command)
+            command = "" if problem.properties.shows_command else printable(problem.command)
             text = describe_problem(problem, verdict.report.now_ms)
-            messages.append(VerdictMessage(severity_of(problem), text, command))
+            messages.append(VerdictMessage(severity_of(problem), text, command, problem))
         if more := len(problems) - len(listed):
             label = "failing" if kind == ProblemKind.FAILED else f"({printable(kind)})"
             messages.append(VerdictMessage(severity_of(problems[-1]), f"{more} more {label}"))
-    return list(dict.fromkeys(messages))
+    return list({message.text: message for message in messages}.values())
 
 
 def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[StyledText]:
     """Yield the first lines of a command's output: the headline, the problems and any mute."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
-    for severity, text, command in verdict_messages(verdict):
+    for severity, text, command, _ in verdict_messages(verdict):
         yield StyledText(f"- {text}", SEVERITY_COLOURS[severity])
         # Only the doctor shows commands, and it has already run the checks of these two.
         if with_commands and command not in ("", "leader doctor", "leader status"):
@@ -76,7 +70,7 @@ def describe_problem(problem: Problem, now_ms: int) -> str:
     age = f", {format_age(max(0, now_ms - problem.at_ms))}" if problem.at_ms else ""
     notes = "; ".join(filter(None, (problem.location, problem.forecast)))
     location = f" ({notes})" if notes else ""
-    command = f" ({problem.command})" if problem.command and problem.kind in KINDS_WITH_COMMAND else ""
+    command = f" ({problem.command})" if problem.command and problem.properties.shows_command else ""
     message = problem.message + (NO_MAJORITY_CONSEQUENCE if problem.kind == ProblemKind.NO_MAJORITY else "")
     return printable(f"{'job ' if problem.job else ''}{message}{age}{location}{command}")
 

@@ -7,7 +7,8 @@ from pathlib import Path
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import Alert, Notification
 from leader.alerts.notifications import AlertCommandRunner
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 from tests.chaos.alerts import FILE, AlertReader, jobs_section
 from tests.chaos.history import Tick
 from tests.chaos.ticks import JOBS, next_tick
@@ -21,7 +22,7 @@ async def test_alert_command_records_jobs_and_text(tmp_path: Path) -> None:
     alerts = [Alert(Problem(ProblemKind.FAILED, "failed", job=job), 0) for job in ("job1", "job2")]
     failures = [Notification(alert, reports_problem=True, is_final=False) for alert in alerts]
     for message in (AlertMessage("first\n100% *", failures), AlertMessage("no leader")):
-        assert await runner.send(message) == ""
+        assert not await runner.send(message)
         reader.poll()
     with (tmp_path / FILE).open("a") as file:
         file.write("job3\tincomplete")

@@ -173,7 +173,7 @@ class AlertCluster:
         """Return a node's view, 40 seconds into the minute."""
         machine = self.machines[name]
         alive = "".join(other for other in self.alive if (other in self.cut_off) == (name in self.cut_off))
-        return ClusterState(
+        state = ClusterState(
             _view(name, "".join(self.machines), alive, self.leader, has_majority=self._has_majority(name)),
             self.now_ms + 40_000,
             set(alive),
@@ -184,8 +184,8 @@ class AlertCluster:
             unconfirmed_misses=sorted({miss.run.job for miss in machine.misses}),
             started_ms=machine.booted_ms + 50_000,  # a machine boots after the calls of that minute
             notifiers=set(self.notifiers),
-            **self.overrides,
         )
+        return replace(state, **self.overrides) if self.overrides else state
 
     def _has_majority(self, name: str) -> bool:
         return self.has_majority and name not in self.cut_off

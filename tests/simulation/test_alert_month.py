@@ -12,7 +12,7 @@ from leader.alerts import notification_policy
 from leader.base.durations import DAY_MS, HOUR_MS
 from leader.missed_runs import call_rules, schedule_check
 from leader.model.schedule import TimeZone
-from leader.problems.model import FAILURE_KINDS
+from leader.problems.kinds import FAILURE_KINDS
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 
 SLOW = [pytest.mark.slow, pytest.mark.timeout(900)]

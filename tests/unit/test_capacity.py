@@ -31,7 +31,8 @@ from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCr
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import MAX_STORED_RUNS
 from leader.model.schedule import UTC, Schedule
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 from leader.records.file import MAX_FILE_BYTES
 from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable

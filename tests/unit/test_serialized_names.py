@@ -38,7 +38,8 @@ from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.pause import NodePause
 from leader.node.running_work import RunningJobsSummary
-from leader.problems.model import AlertResolution, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import AlertResolution
 from leader.redis_client.error_replies import RedisProblemKind
 
 FIELDS = {
@@ -94,10 +95,6 @@ VALUES = {
     CronHandoverBlockReason: "operator hooks guard external-jobs older-node rate-limit no-successor",
     CronGuardCommand: "is-leader once leader-once",
     AlertResolution: "recovered cleared removed",
-    ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
-    "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
-    "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
-    "late-start config-refused no-spare service-down service-moved",
     ServiceState: "waiting running failing absent",
     ServiceMoveBlockReason: "operator fails-widely no-successor jobs guard drain",
     LeaseClaimBlockReason: "other-configuration two-servers",
@@ -120,3 +117,14 @@ def test_serialized_fields_keep_their_names(cls):
 def test_serialized_enums_keep_their_values(cls):
     """Released readers reject a value that they do not know."""
     assert [member.value for member in cls] == VALUES[cls].split()
+
+
+def test_released_kinds_of_problems_keep_their_names():
+    """Readers tolerate further kinds."""
+    released = (
+        "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
+        "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
+        "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
+        "late-start config-refused no-spare service-down service-moved"
+    )
+    assert set(ProblemKind) >= set(released.split())

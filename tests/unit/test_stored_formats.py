@@ -184,7 +184,7 @@ def test_record_file_loads_the_newest_version_of_each_record(sample: str) -> Non
     records = list(filter(None, file.load()))
     assert sorted(records) == sorted(redis_records(sample))
     assert len(records) < len(path.read_text().splitlines())
-    assert file.problem == ""
+    assert str(file.problem) == ""
 
 
 def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None:

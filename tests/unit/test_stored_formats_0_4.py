@@ -18,7 +18,6 @@ from leader.membership.entry import CONFIG_REFUSED
 from leader.missed_runs.lease_check import date_lines
 from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.model.node_cron import NodeCronSnapshot
-from leader.problems.model import V3_ALERT_KINDS
 from tests.e2e.released import RELEASES_WITH_MUTES
 from tests.samples.outage import NEWER_CRONTAB
 from tests.samples.stored import OUTAGE
@@ -92,7 +91,8 @@ def test_third_alert_table_keeps_its_keys_and_kinds(outage: str) -> None:
     alerts = read_table(outage, V3_ALERT_SCHEMA)
     assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
     problems = {alert.problem.kind: alert.problem for alert in alerts.values() if alert.resolution is None}
-    assert problems.keys() == {"config-refused", "user-refused"} <= set(V3_ALERT_KINDS)
+    assert problems.keys() == {"config-refused", "user-refused"}
+    assert {problem.properties.table for problem in problems.values()} == {"alerts-v3"}
     assert problems["config-refused"].node == "a"
     assert problems["user-refused"].location == "/etc/cron.d/newer:3"
     assert CONFIG_REFUSED in read_node_entry(outage, "a").features

@@ -23,7 +23,6 @@ from leader.membership.entry import ALERTS_V4
 from leader.membership.service_fields import decode_service_status
 from leader.model.inventory import SHELL_OVERRIDDEN
 from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA, RECORD_KEY
-from leader.problems.model import V4_ALERT_KINDS
 from leader.service_failover.monitor import PIN_FILE_NAME, _decode_pins
 from leader.service_failover.registry import LocalServiceRegistry
 from tests.e2e.released import RELEASES_WITH_SERVICES
@@ -160,7 +159,7 @@ def test_fourth_alert_table_keeps_its_keys_and_kinds(outage: str, deploy: str) -
         alerts = read_table(sample, V4_ALERT_SCHEMA)
         assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
         by_kind |= {alert.problem.kind: alert for alert in alerts.values()}
-    assert by_kind.keys() <= set(V4_ALERT_KINDS)
+    assert {alert.problem.properties.table for alert in by_kind.values()} == {"alerts-v4"}
     down, moved = by_kind["service-down"], by_kind["service-moved"]
     assert (down.problem.subject, down.problem.node, down.resolution) == ("worker", "a", None)
     assert (moved.problem.subject, moved.problem.node, moved.is_closed) == ("worker", "b", True)

@@ -215,7 +215,7 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
     )
     corner = f"  {origin}  {utc_iso(data.wall_ms)[11:19]}"
     lines: list[ScreenLine] = []
-    for index, (severity, message, _) in enumerate(messages):
+    for index, (severity, message, *_) in enumerate(messages):
         badge, style = BADGES[severity]
         available = max(1, width - len(badge) - 1)
         first_width = available if lines else max(1, available - cell_len(corner))

@@ -5,7 +5,6 @@ from functools import partial
 
 import pytest
 
-from leader.alerts.engine import MAX_REFUSED_USER_ALERTS
 from leader.alerts.notification_policy import may_retry
 from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.fault_log import FaultLog
@@ -21,6 +20,7 @@ from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
 from leader.model.schedule import TimeZone
 from leader.problems import job_problems
+from leader.problems.kinds import properties_of
 from leader.problems.problem_rules import find_problems
 from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems, update_engine
@@ -383,7 +383,10 @@ def test_faulty_job_keeps_its_alert_open_and_other_jobs_are_notified(
     [
         (["/etc/crontab", "/etc/cron.d/app"], 2),
         (["/var/spool/cron/crontabs/guest", "/etc/crontabs/guest"], 0),
-        ([f"/etc/cron.d/app-{number}" for number in range(MAX_ISSUES)], MAX_REFUSED_USER_ALERTS),
+        (
+            [f"/etc/cron.d/app-{number}" for number in range(MAX_ISSUES)],
+            properties_of("user-refused").max_alerts,
+        ),
     ],
 )
 def test_refused_user_raises_an_alert_only_for_a_system_crontab(files: list[str], count: int) -> None:

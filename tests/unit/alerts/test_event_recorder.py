@@ -7,7 +7,16 @@ from leader.base import clock
 from leader.membership.registry import NodeRegistry
 from tests.simulation.alert_cluster import AlertCluster, MemoryTable
 
-EVENT = {"event": "runs-uncertain", "election": "default", "term": 2, "until": "x", "reason": "sync was due"}
+EVENT = {
+    "event": "runs-uncertain",
+    "election": "default",
+    "term": 2,
+    "jobs": "sync",
+    "count": 1,
+    "location": "/etc/cron.d/app:1",
+    "until": "x",
+    "reason": "sync was due",
+}
 
 
 def test_other_node_sends_event_of_leader_whose_alerts_are_down(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,8 @@ from leader.missed_runs import schedule_check
 from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
-from leader.problems.model import AlertResolution, Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import AlertResolution, Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 
 

@@ -11,7 +11,8 @@ from leader.alerts.mute_policy import MUTE_KEY, MuteEntry, merge_mutes
 from leader.alerts.notification_policy import Alert
 from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.model.mutes import Mute
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 from tests.unit.alerts.test_delivery import MAX_DELAY_S, missing, pagers, size_limited, working
 from tests.unit.alerts.test_engine import sent

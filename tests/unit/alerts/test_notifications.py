@@ -15,7 +15,7 @@ from leader.alerts.messages import (
     format_text,
 )
 from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, Notification
-from leader.alerts.notifications import AlertCommandRunner, without_output
+from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import ALERT_SCHEMA, DELIVERY_FAILURE_SCHEMA
 from leader.model.cluster_state import DeliveryFailure
 from leader.problems.model import AlertResolution, Problem
@@ -48,7 +48,7 @@ def test_notification_text_always_fits_into_environment_variables() -> None:
 @pytest.mark.parametrize(("count", "words"), [(1, 2000), (40, 10), (3000, 10)])
 def test_short_message_has_counts_and_a_command(count: int, words: int) -> None:
     """It also fits if a single line is too long."""
-    entries = [Notification(Alert(replace(FAILED, message="語" * words), 0), True, False)] * count
+    entries = [Notification(Alert(replace(FAILED, fault="語" * words), 0), True, False)] * count
     message = build_short_message(entries)
     assert len(message.text.encode()) <= 1000
     assert message.text.startswith("語")
@@ -83,7 +83,7 @@ def test_alert_survives_storage() -> None:
             FAILED, 5, 2, True, AlertResolution.CLEARED, 9, False, {"r": AlertDeliveryRecord(1, "n", True, 7)}
         ),
     )
-    writer.put("b", Alert(replace(FAILED, message="😀" * 10**5, location="😀" * 4096), 5))
+    writer.put("b", Alert(replace(FAILED, fault="😀" * 10**5, location="😀" * 4096), 5))
     for record in writer.records.values():
         reader.receive(record)
     assert reader["a"] == writer["a"]
@@ -108,42 +108,28 @@ def test_malformed_alert_is_rejected(field: str, value: object) -> None:
 async def test_shared_error_omits_the_commands_output(command: str, shared: str) -> None:
     """Every user of every node can read that error, and the output may quote a token."""
     error = await AlertCommandRunner(command, {}).send(AlertMessage("text"))
-    assert without_output(error) == shared
+    assert error.fault == shared
 
 
-@pytest.mark.parametrize(
-    ("kind", "message", "expected"),
-    [
-        (
-            "server-down",
-            "Redis server r1 refuses connections; start its server",
-            "Redis server r1 refuses connections",
-        ),
-        (
-            "server-down",
-            "b is down, and r1 hangs (no spare leader; 2 of 3 servers)",
-            "b is down, and r1 hangs",
-        ),
-        ("job-limit", "the history holds 4000: clear old failures", "the history holds 4000"),
-        ("feature-down", "features are down on b: metrics", "features are down on b: metrics"),
-    ],
-)
-def test_resolved_message_omits_the_advice(kind: str, message: str, expected: str) -> None:
-    """The first message has it."""
-    alert = Alert(Problem(kind, message), 0)
-    assert format_line(Notification(alert, True, False)) == message
+def test_resolved_message_omits_the_advice() -> None:
+    """The first message has it. The punctuation of the fault does not matter."""
+    alert = Alert(Problem("server-down", "r1 (a; b) hangs", note="2 of 3 servers", advice="restart it"), 0)
+    assert (
+        format_line(Notification(alert, True, False))
+        == "r1 (a; b) hangs (2 of 3 servers); restart it: leader status"
+    )
     resolved = replace(alert, resolution=AlertResolution.RECOVERED)
-    assert format_line(Notification(resolved, False, True)) == f"resolved: {expected}"
+    assert format_line(Notification(resolved, False, True)) == "resolved: r1 (a; b) hangs"
 
 
 async def test_stored_alert_reaches_its_command_only_as_data(tmp_path: Path) -> None:
     """Anyone with the Redis password can write an alert, and an operator chooses a job's name."""
     marker, received = tmp_path / "marker", tmp_path / "received"
     attack = f"'; touch {marker}; '\"; touch {marker}; \" $(touch {marker})"
-    forged = Alert(replace(FAILED, message=attack, location=attack), 0)
+    forged = Alert(replace(FAILED, fault=attack, location=attack), 0)
     alert = ALERT_SCHEMA.decode(ALERT_SCHEMA.encode(forged))
     runner = AlertCommandRunner(f'echo "$LEADER_TEXT" $LEADER_SUMMARY >{received}', {})
     message = build_message([Notification(alert, True, False)])._replace(summary=attack)
-    assert await runner.send(message) == ""
+    assert not await runner.send(message)
     assert attack in received.read_text()
     assert not marker.exists()

@@ -5,18 +5,19 @@ from dataclasses import replace
 
 import pytest
 
+from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.notification_policy import Alert, Notification
 from leader.alerts.summary import format_summary
 from leader.base.durations import HOUR_MS
+from leader.base.event_bus import AgentEventBus
 from leader.base.steps import run_at_once
+from leader.membership.registry import NodeRegistry
 from leader.missed_runs.gaps import LeaderlessPeriod
-from leader.missed_runs.reports import build_report
+from leader.missed_runs.reports import build_report, publish_uncertain_runs
 from leader.model.inventory import NOT_RELOADED, CrontabIssue, GuardedCrontabLine
-from leader.model.job_status import STOPPED_JOBS
-from leader.problems.job_problems import FALSE_ALARM
-from leader.problems.model import AlertResolution, Problem, ProblemKind
-from leader.records.store import SYNC_FAILED_MESSAGE
-from tests.simulation.alert_cluster import AlertCluster, CronEntry
+from leader.problems.kinds import ProblemKind, ProblemVariant
+from leader.problems.model import AlertResolution, Problem
+from tests.simulation.alert_cluster import AlertCluster, CronEntry, MemoryTable
 from tests.unit.problems.safeguard_examples import with_lines
 from tests.unit.tui.test_every_problem import (
     BLOCKED_HANDOVER,
@@ -80,7 +81,7 @@ SUMMARIES = {
         "a and 2 others can store job results again",
     ),
     "stuck": ("sync is stuck on a: 4 runs were skipped since it started", "sync is no longer stuck"),
-    "uncertain-runs": ("an is-leader job may have missed a run", None),
+    "uncertain-runs": ("/etc/cron.d/app:1 may have missed a run", None),
     "undelivered": (
         "b cannot send alerts: an on_trouble command fails",
         "an on_trouble command works again on b",
@@ -166,7 +167,7 @@ def test_summary_invites_no_run_by_hand_that_could_be_the_second(state) -> None:
     """This node may lack the forecast, or a clock may be wrong."""
     catching_up = with_lines(state, "abc", catch_up_ms=HOUR_MS)
     assert summarize(catching_up, alarm("missed", job="sync")) == "prod: sync missed a run and may start late"
-    doubtful = alarm("missed", f"was missed; {FALSE_ALARM}: a clock is ahead", "night")
+    doubtful = alarm("missed", job="night", variant=ProblemVariant.WRONG_CLOCK)
     assert summarize(state, doubtful) == "prod: night may have missed a run, or a clock is wrong"
 
 
@@ -178,8 +179,8 @@ def test_summary_invites_no_run_by_hand_while_cron_may_have_an_old_crontab() -> 
     state = replace(state, inventories={**state.inventories, "a": replace(node, inventory=marked)})
     miss = alarm("missed", job="sync")
     assert summarize(state, miss) == "prod: sync missed a run, but may run at an old time instead"
-    for detail, is_asked in (("", False), (STOPPED_JOBS, True)):
-        recovery = ended(alarm("crontab", detail=detail))
+    for variant, is_asked in (("", False), (ProblemVariant.JOBS_STOPPED, True)):
+        recovery = ended(alarm("crontab", variant=variant))
         summary = run_at_once(format_summary(state, [recovery], [miss.alert.problem]))
         assert summary.endswith("sync still needs a run") == is_asked
 
@@ -194,13 +195,19 @@ def test_summary_invites_no_run_by_hand_while_cron_may_have_an_old_crontab() -> 
 )
 def test_is_leader_jobs_are_named_by_their_lines(state, jobs: str, expected: str) -> None:
     """Their names are generated."""
+    schedules = {"night": CronEntry("night", daily_at=600).schedule()}
     lines = [
-        GuardedCrontabLine(job, file="/etc/cron.d/my app", number=n) for n, job in enumerate(jobs.split(), 1)
+        GuardedCrontabLine(
+            job, schedule=schedules.get(job, SYNC.schedule()), file="/etc/cron.d/my app", number=n
+        )
+        for n, job in enumerate(jobs.split(), 1)
     ]
     report = build_report("default", LeaderlessPeriod(0, 1, "a", "b", 2), lines, "no node led (a:1)")
-    assert (
-        summarize(state, alarm("uncertain-runs", report.message)) == f"prod: {expected} may have missed a run"
-    )
+    alerts, events = MemoryTable(), AgentEventBus()
+    events.subscribe(EventAlertRecorder(alerts, NodeRegistry(), has_receivers=True).on_event)
+    publish_uncertain_runs(events, report, lines, 2)
+    notification = Notification(*alerts.values(), reports_problem=True, is_final=True)
+    assert summarize(state, notification) == f"prod: {expected} may have missed a run"
 
 
 def test_summary_claims_running_jobs_only_while_a_leader_can_start_them(state) -> None:
@@ -221,13 +228,13 @@ def test_lost_majority_is_described_as_it_is_now(state) -> None:
 
 def test_failing_sync_is_told_from_a_full_disk(state) -> None:
     """Both are storage problems, but this one also ends the node's other alerts."""
-    summary = summarize(state, alarm("storage", f"{SYNC_FAILED_MESSAGE}: no slots", node="a"))
+    summary = summarize(state, alarm("storage", node="a", variant=ProblemVariant.SYNC_FAILING))
     assert summary == "prod: a cannot report failed jobs: its sync with Redis fails"
 
 
 def test_returned_server_does_not_vouch_for_the_agent_on_its_machine(state) -> None:
     """Node d is still gone."""
-    summary = summarize(state, ended(alarm("server-down", "d is down, and Redis server 10.0.0.4 hangs")))
+    summary = summarize(state, ended(alarm("server-down", nodes=("d",))))
     assert summary == "prod: resolved: a Redis server is back, so 3 of 3 respond"
 
 
@@ -244,3 +251,10 @@ def test_summary_of_any_stored_alert_is_one_short_line(state) -> None:
         assert re.fullmatch("prod: .+", summary)
         assert summary.isprintable()
         assert len(summary.encode()) <= 250
+
+
+def test_alert_of_an_older_release_is_summarized_by_its_plain_message(state) -> None:
+    """The declared clause would lack its cause."""
+    stored = alarm("feature-down", "features are down on b: metrics", node="b", is_plain=True)
+    assert summarize(state, stored) == "prod: features are down on b: metrics"
+    assert summarize(state, ended(stored)) == "prod: resolved: all features work again on b"

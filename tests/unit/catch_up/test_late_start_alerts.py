@@ -16,7 +16,7 @@ from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunRecord, RunState
 from leader.model.schedule import Schedule
-from leader.problems.model import ProblemKind
+from leader.problems.kinds import ProblemKind
 from leader.problems.problem_rules import find_problems
 from leader.tui.verdict import describe_problem
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry

@@ -32,7 +32,7 @@ async def test_polling_run_is_interrupted_only_after_its_polls_stop(
         now += SECOND_NS
         tracker._check_runs()
     assert (tracker.connected_runs(), tracker.unconnected("default")) == ([RUN], set())
-    assert f"limit of {LIMIT} connections" in tracker.connection_limit_warning()
+    assert f"limit of {LIMIT} connections" in str(tracker.connection_limit_warning())
     assert reports == [RunState.RUNNING]
     now += RECONNECT_TIMEOUT_NS
     tracker._check_runs()

@@ -56,7 +56,7 @@ def test_non_voting_instance_finding_states_remaining_fault_tolerance(
     others: int, what_it_means: str
 ) -> None:
     """The description and remedy come from the instance's own error message."""
-    problem = RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer; see why")
+    problem = RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer", "see why")
     silent = RedisProbeResult("r1", "redis://r1:6379/0", "default", problem)
     beside = [healthy_probe(f"r{at}") for at in range(2, 2 + others)]
     (finding,) = check_instances(quorum_of(silent, *beside), NOW_MS)
@@ -151,7 +151,7 @@ def test_shortest_safe_lease_is_at_least_configurable_minimum() -> None:
 @pytest.mark.parametrize("has_redis_service", [True, False])
 def test_stopped_server_remedy_names_the_service_if_leader_runs_it(*, has_redis_service: bool) -> None:
     """An external server has another unit, or none."""
-    problem = RedisProblem(RedisProblemKind.REFUSED, "r1 refuses connections; start its server")
+    problem = RedisProblem(RedisProblemKind.REFUSED, "r1 refuses connections", "start its server")
     quorum = replace(quorum_of(healthy_probe("r1", problem=problem)), has_redis_service=has_redis_service)
     (finding,) = check_instances(quorum, NOW_MS)
     assert ("systemctl enable --now leader-redis" in finding.remedy) == has_redis_service

@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-from dataclasses import asdict
 from pathlib import Path
 
 import pytest
@@ -16,7 +15,8 @@ from leader.doctor.inventory import check_inventories
 from leader.membership.entry import NodeRegistryEntry
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.model.inventory import CronGuardCommand, IncompleteScanReason
-from leader.problems.model import Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 from tests.support.doctor import check_file
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 
@@ -71,7 +71,7 @@ def test_crontab_file_name_is_one_quoted_argument(tmp_path: Path) -> None:
 def stored_command(command: str) -> str:
     """Return the command of an alert after it was stored and read again."""
     alert = Alert(Problem(ProblemKind.FAILED, "report failed", command=command), 0)
-    return ALERT_SCHEMA.decode(json.loads(json.dumps(asdict(alert)))).problem.command
+    return ALERT_SCHEMA.decode(json.loads(json.dumps(ALERT_SCHEMA.encode(alert)))).problem.command
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_stored_alert_loses_an_unknown_command(command: str) -> None:
 
 
 def test_stored_alert_keeps_the_command_of_every_problem() -> None:
-    """A rule with a new fixed command fails this test until `KNOWN_COMMAND` has it."""
+    """A rule with a new fixed command fails this test until a kind declares it."""
     package = Path(leader.__file__).parent
     source = "".join(
         path.read_text() for name in ("problems", "alerts") for path in package.glob(f"{name}/*.py")

@@ -129,9 +129,9 @@ async def test_first_run_is_recorded_as_missed_unless_scheduled_jobs_are_evicted
 async def test_warning_names_the_limit_and_then_its_consequence(store: JobHistoryStore) -> None:
     """An older agent's lower limit counts only while that agent is in the cluster."""
     run_jobs(store, "first", OLD_LIMIT, RunState.DONE)
-    assert store.limit_warning() == ""
-    assert f"on b holds at most {OLD_LIMIT}" in store.limit_warning(["b"])
+    assert str(store.limit_warning()) == ""
+    assert f"on b holds at most {OLD_LIMIT}" in str(store.limit_warning(["b"]))
     run_jobs(store, "second", LIMIT - OLD_LIMIT - 1, RunState.DONE)
-    assert f"holds {LIMIT}:" in store.limit_warning()
+    assert f"holds {LIMIT};" in str(store.limit_warning())
     run_jobs(store, "third", 2, RunState.DONE)
-    assert f"holds {LIMIT}, so some results are dropped" in store.limit_warning()
+    assert f"holds {LIMIT}, so some results are dropped" in str(store.limit_warning())

@@ -13,7 +13,8 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 IMPORTS = """
 import os, signal
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
+from leader.base.durations import MILLISECOND_NS
 from leader.jobs.processes import JobCommand, spawn
 from leader.jobs.foreground import ForegroundJobRunner
 from leader.jobs.signal_pipe import SignalPipe

@@ -4,21 +4,18 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.notification_policy import Alert
-from leader.alerts.records import V3_ALERT_SCHEMA, SplitAlertTable
+from leader.alerts.records import V3_ALERT_SCHEMA
 from leader.alerts.resolution import find_resolution
 from leader.membership.entry import published_features
 from leader.model.cluster_state import DeliveryFailure, NodeConditions, ScanHistory
 from leader.model.inventory import CrontabInventory
 from leader.model.node_cron import NodeCronSnapshot
-from leader.problems.model import NODE_FAULT_KINDS, Problem
 from leader.problems.node_problems import SCAN_WARNING_MS, find_scan_resolution, update_scan_history
 from leader.problems.problem_rules import find_problems, report_from_status
 from tests.simulation.alert_cluster import (
     START_MS,
     AlertCluster,
     CronEntry,
-    MemoryTable,
     listed_problems,
 )
 from tests.unit.alerts.test_engine import sent
@@ -61,7 +58,7 @@ def cluster_with(kind: str) -> AlertCluster:
     return cluster
 
 
-@pytest.mark.parametrize("kind", NODE_FAULT_KINDS)
+@pytest.mark.parametrize("kind", FAULTS)
 def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: str) -> None:
     """Its end is reported too. Those that are normal during a change are listed only with their alert."""
     cluster = cluster_with(kind)
@@ -103,23 +100,16 @@ def test_alert_is_sent_by_a_current_node_while_an_older_one_leads(kind: str, old
     assert sent(cluster, 10) == [kind] * (1 + len(others))
 
 
-def test_alerts_of_node_faults_are_stored_apart() -> None:
-    """A released agent would resolve any alert whose problem it does not detect."""
-    common, node_faults, v3, v4 = (MemoryTable() for _ in range(4))
-    table, alerts = SplitAlertTable(common, node_faults, v3, v4), {}
-    for kind in ("failed", *NODE_FAULT_KINDS):
-        alerts[kind] = Alert(Problem(kind, ""), 0)
-        table.put(kind, alerts[kind])
-    assert (list(common), list(v3), list(v4)) == (["failed"], ["config-refused"], ["no-spare"])
-    assert {kind: table.get(kind) for kind in alerts} == alerts
-    assert list(table.values()) == list(alerts.values())
-
-
 def test_refused_files_of_a_large_cluster_fit_into_their_alert_table() -> None:
     """Configuration management may put the same file on every node."""
-    conditions = {f"node-{number}": NodeConditions(is_config_refused=True) for number in range(1000)}
-    problems = find_problems(replace(healthy_state(), alive={"a", "b", *conditions}, conditions=conditions))
-    assert 0 < len(problems) <= V3_ALERT_SCHEMA.max_records // 2
+    cluster = AlertCluster([CronEntry("sync", 1)])
+    for first in (100, 50, 0):
+        conditions = {
+            f"node-{number:03}": NodeConditions(is_config_refused=True) for number in range(first, 150)
+        }
+        cluster.overrides = {"alive": {*"abc", *conditions}, "conditions": conditions}
+        assert "recovered" not in sent(cluster, 15)
+    assert 0 < len(cluster.tables.alerts) <= V3_ALERT_SCHEMA.max_records // 2
 
 
 def test_open_delivery_alert_is_not_rewritten_as_its_age_grows() -> None:

@@ -13,6 +13,7 @@ from leader.config.load import load
 from leader.doctor import needs_attention
 from leader.doctor.safeguards import check_safeguards, check_without_agent
 from leader.model.cluster_state import DeliveryFailure, NodeConditions
+from leader.model.faults import FaultText
 from leader.model.job_status import JobStatusReport
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.model import ProblemReport
@@ -115,9 +116,11 @@ def test_doctor_warns_about_the_faults_that_health_warns_about() -> None:
 @pytest.mark.parametrize("field", ["storage_problem", "limit_warning"])
 def test_doctor_warns_about_the_job_history(field: str) -> None:
     """With a full disk, its verdict must not be "Nothing is wrong"."""
-    state = replace(HEALTHY, **{field: "the history is in trouble"})
+    state = replace(HEALTHY, **{field: FaultText("the history is in trouble")})
     findings = check_safeguards(report_of(state).safeguards, find_problems(state))
-    assert [finding.what for finding in findings if needs_attention([finding])] == [getattr(state, field)]
+    assert [finding.what for finding in findings if needs_attention([finding])] == [
+        "the history is in trouble"
+    ]
 
 
 def test_commands_without_an_agent_notice_missing_program_and_long_lease(

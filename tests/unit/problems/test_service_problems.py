@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, service_statuses
-from leader.problems.model import AlertResolution, Problem, ProblemKind
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import AlertResolution, Problem
 from leader.problems.service_problems import (
     BLOCKERS,
     find_service_resolution,

@@ -66,7 +66,7 @@ async def test_torn_last_line_is_no_damage_after_append_while_loading(tmp_path: 
     assert path.read_text().endswith(as_lines(record("new")))
 
     loaded = list(filter(None, loading))
-    assert file.problem == ""
+    assert str(file.problem) == ""
     assert loaded == saved
 
 
@@ -78,9 +78,9 @@ async def test_write_error_is_reported_until_a_rewrite_saves_all_records(tmp_pat
     writer = asyncio.create_task(file.run())
     file.add(records[0])
     await file.flush()
-    assert "cannot be saved" in file.problem
+    assert "cannot be saved" in str(file.problem)
     path.parent.mkdir()
     file.add(records[1])
     await file.flush()
     writer.cancel()
-    assert (file.problem, path.read_text()) == ("", as_lines(*records))
+    assert (str(file.problem), path.read_text()) == ("", as_lines(*records))

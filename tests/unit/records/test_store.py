@@ -126,7 +126,7 @@ def test_sync_problem_needs_a_responding_majority_and_no_working_one(tmp_path, r
     for name in failing * MAX_SYNC_FAILURES:
         store._replicas[name].on_failed(name)
         store._replicas[name].on_retry(was_down=False)
-    assert store.problem == store.sync_problem == (cause and f"{SYNC_FAILED_MESSAGE}: {cause}")
+    assert str(store.problem) == str(store.sync_problem) == (cause and f"{SYNC_FAILED_MESSAGE}: {cause}")
 
 
 async def test_operator_change_without_a_sync_is_refused_or_gets_a_warning(tmp_path, server, monkeypatch):

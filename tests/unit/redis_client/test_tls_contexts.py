@@ -66,5 +66,5 @@ async def test_unusable_tls_file_is_named_in_error(tmp_path: Path) -> None:
         RedisCredentials(ca_file=garbage),
         RedisCredentials(cert_file=garbage, key_file=garbage),
     ):
-        with pytest.raises(RedisTlsFileError, match=r"\.pem cannot be used .*correct tls under \[quorum\]"):
+        with pytest.raises(RedisTlsFileError, match=r"\.pem cannot be used"):
             await get_tls_context(credentials)

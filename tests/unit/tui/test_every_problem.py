@@ -24,13 +24,15 @@ from leader.cli.doctor import format_report
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState, DeliveryFailure, NodeConditions, ScanHistory
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
+from leader.model.faults import FaultText
 from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import CrontabIssue
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import JobStatusReport
 from leader.model.runs import RunRecord, RunState
 from leader.model.services import ServiceReport, ServiceState, service_statuses
-from leader.problems.model import EVENT_KINDS, ProblemKind, ProblemReport
+from leader.problems.kinds import ProblemKind, properties_of
+from leader.problems.model import ProblemReport
 from leader.problems.verdict import PENDING_MESSAGE, Verdict
 from leader.server.http import HttpRequest
 from leader.server.router import Router
@@ -155,6 +157,9 @@ def report_uncertain_runs(cluster: Cluster) -> None:
     """Publish the event for `is-leader` jobs that may not have run."""
     event = {
         "event": "runs-uncertain",
+        "jobs": "sync",
+        "count": 1,
+        "location": "/etc/cron.d/app:1",
         "election": "default",
         "term": 2,
         "until": "x",
@@ -210,8 +215,8 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.DRIFT: lambda cluster: cluster.install("b", [CronEntry("sync", 2)]),
     ProblemKind.CRONTAB: seen(with_finding, "crontab-percent"),
     ProblemKind.USER_REFUSED: seen(with_finding, "crontab-user-refused"),
-    ProblemKind.STORAGE: seen(replace, storage_problem="the job history cannot be saved"),
-    ProblemKind.JOB_LIMIT: seen(replace, limit_warning="the job history is nearly full"),
+    ProblemKind.STORAGE: seen(replace, storage_problem=FaultText("the job history cannot be saved")),
+    ProblemKind.JOB_LIMIT: seen(replace, limit_warning=FaultText("the job history is nearly full")),
     ProblemKind.INCIDENT: seen(
         replace, incidents=[StallOrClockJumpView("frozen", "2026-01-31T12:00:00Z", 0, 4000, "it stalled")]
     ),
@@ -300,7 +305,7 @@ def test_problem_is_named_by_every_view_and_leaves_no_trace(kind: ProblemKind) -
 
     FAULTS[kind](cluster)
     cluster.run(15)
-    if kind in EVENT_KINDS:
+    if properties_of(kind).is_event:
         assert_calm(cluster)
     else:
         assert_listed(cluster.verdict(), kind)

@@ -1,0 +1,56 @@
+"""The problem of candidates whose crontabs, time zones or settings differ."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from leader.model.cluster_state import ClusterState
+from leader.model.node_cron import NodeCronSnapshot
+from leader.problems.kinds import ProblemKind, ProblemVariant
+from leader.problems.model import SETTINGS_SUBJECT, Problem, list_names
+
+
+def drift_problems(state: ClusterState) -> Iterator[Problem]:
+    """Yield a problem wherever the candidate nodes differ in their crontab lines or `[jobs]` settings.
+
+    A node with no crontab line at all for an election is not reported: it is just the last choice for leader.
+    """
+    settings: dict[str, set[str]] = {}
+    for election in (entry.election for entry in state.view.elections):
+        candidates = state.candidates(election)
+        for node in candidates:
+            if node.status.settings_digest:
+                settings.setdefault(node.status.settings_digest, set()).add(node.node)
+        nodes = [node for node in candidates if node.is_known and node.has_lines(election)]
+        if problem := _compare_lines(nodes, election, state.now_ms):
+            yield problem
+    if len(settings) > 1:
+        fault = f"the [jobs] settings differ between {_describe_groups(settings.values())}"
+        names = tuple(sorted(set().union(*settings.values())))
+        yield Problem(
+            ProblemKind.DRIFT, fault, subject=SETTINGS_SUBJECT, variant=ProblemVariant.SETTINGS, nodes=names
+        )
+
+
+def _compare_lines(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> Problem | None:
+    by_inventory: dict[int, list[NodeCronSnapshot]] = {}
+    for node in nodes:
+        by_inventory.setdefault(id(node.inventory), []).append(node)
+    if len(by_inventory) <= 1:
+        return None
+    zones = list({line.zone for first, *_ in by_inventory.values() for line in first.lines(election)})
+    zone_numbers = {zone: [zone.agrees_with(other, now_ms) for other in zones].index(True) for zone in zones}
+    versions: dict[frozenset[tuple[str, str, int]], list[str]] = {}
+    for same in by_inventory.values():
+        lines = ((line.job, line.schedule.text, zone_numbers[line.zone]) for line in same[0].lines(election))
+        versions.setdefault(frozenset(lines), []).extend(node.node for node in same)
+    if len(versions) == 1:
+        return None
+    jobs = sorted({line[0] for line in frozenset.union(*versions) - frozenset.intersection(*versions)})
+    without_zones = {frozenset(line[:2] for line in version) for version in versions}
+    what, variant = ("time zones", ProblemVariant.TIME_ZONES) if len(without_zones) == 1 else ("crontabs", "")
+    fault = f"the {what} differ between {_describe_groups(versions.values())} for {list_names(jobs)}"
+    names = tuple(node.node for node in nodes)
+    return Problem(ProblemKind.DRIFT, fault, election=election, variant=variant, nodes=names)
+
+
+def _describe_groups(groups: Iterable[Iterable[str]]) -> str:
+    return " and ".join(sorted(f"({list_names(sorted(group))})" for group in groups))

@@ -1,0 +1,298 @@
+"""The kinds of problems, each declared once with all its properties.
+
+A new kind needs a declaration here, and a rule that yields it. CONTRIBUTING.md has an example.
+"""
+
+from collections.abc import Mapping
+from enum import Enum, StrEnum, auto
+from typing import Any, NamedTuple, Self
+
+from leader.model.inventory import DRIFT_MINUTES
+
+WARNING, CRITICAL = "warning", "critical"
+STATUS, DOCTOR, TEST_ALERT = "leader status", "leader doctor", "leader config test-alert"
+
+
+class ProblemScope(Enum):
+    """What has a problem. This decides who sends its alert, and what counts as its end."""
+
+    CLUSTER = auto()
+    """The cluster, an election, a job or a service."""
+    NODES = auto()
+    """The nodes that the problem names. Every node sees it, but only while those nodes run."""
+    CRONTABS = auto()
+    """Like `NODES`, but it is seen only while their crontabs are scanned too."""
+    LOCAL = auto()
+    """One node, which alone sees it, and which sends it without Redis."""
+
+
+class AlertTable(StrEnum):
+    """The tables of shared records that hold alerts. `alerts/older_agents.py` explains the older ones."""
+
+    CURRENT = "declared-alerts"
+    V1 = "alerts"
+    V2 = "node-alerts"
+    V3 = "alerts-v3"
+    V4 = "alerts-v4"
+
+
+class ProblemVariant(StrEnum):
+    """The special cases of a kind. Its declaration may give them other properties."""
+
+    JOBS_STOPPED = "jobs-stopped"
+    JOBS_UNGUARDED = "jobs-unguarded"
+    RUNS_UNGUARDED = "runs-unguarded"
+    WRONG_CLOCK = "wrong-clock"
+    SYNC_FAILING = "sync-failing"
+    TIME_ZONES = "time-zones"
+    SETTINGS = "settings"
+
+
+class KindProperties(NamedTuple):
+    """How a kind of problem is alerted and displayed."""
+
+    delay_minutes: float | None = None
+    """How long a problem must last to raise an alert; None if it raises none."""
+    scope: ProblemScope = ProblemScope.CLUSTER
+    table: AlertTable = AlertTable.CURRENT
+    max_alerts: int | None = 20
+    """The most open alerts. Most tables are small, and an evicted alert would be sent again."""
+    shares_alert_with: str = ""
+    """The name of the kind whose alert this one continues."""
+    key_fields: tuple[str, ...] = ("election", "job", "node", "subject")
+    """Problems that agree in these fields share an alert."""
+    is_event: bool = False
+    """An event causes one notification. It is never listed, and has no recovery."""
+    is_outage: bool = False
+    """An outage explains missed runs. Just after a boot it is normal, and raises no alert."""
+    needs_majority: bool = False
+    """Without a majority it raises no alert, because it is only a consequence of that."""
+
+    # The clauses of a notification. `alerts/clauses.py` lists the placeholders.
+    alarm: str = "{fault}"
+    recovery: str = "the problem is over"
+    """For a local problem, it follows the node's name."""
+    removal: str = "the affected nodes are no longer expected back"
+    """For a problem that ended without a repair. If its nodes have left, they are named instead."""
+    stops_jobs: bool = False
+    """Such a clause comes first."""
+
+    # The screens.
+    severity: str = WARNING
+    command: str = ""
+    """The command that shows more, unless the rule gives one."""
+    shows_command: bool = False
+    """Whether every screen shows the command, because a reader would not guess it."""
+    is_listed_at_once: bool = True
+    """False if it is normal during a deploy or a reboot. It is then listed only after its delay."""
+    is_past: bool = False
+    """Whether it is over, and only stays listed for a while."""
+    is_in_status_tables: bool = False
+    """Whether the tables of a piped `leader status` show it, so that it needs no line."""
+    is_in_job_list: bool = True
+    job_state: str = ""
+    """The state that the job list shows for the affected lines."""
+
+    # The doctor.
+    impact: str = ""
+    """What it costs, if no rule of the doctor reports it."""
+    remedy: str = "see: journalctl -u leader"
+    """The advice for a problem without a command."""
+    breaks_safeguard: str = ""
+
+
+_OF_JOB = KindProperties(delay_minutes=0, table=AlertTable.V1, max_alerts=None)
+_FAILURE = _OF_JOB._replace(shares_alert_with="failed")
+_UNLIMITED_V1 = KindProperties(table=AlertTable.V1, max_alerts=None)
+_OUTAGE = _UNLIMITED_V1._replace(delay_minutes=1, severity=CRITICAL, stops_jobs=True, command=STATUS)
+_CRON_FAULT = _UNLIMITED_V1._replace(delay_minutes=5, scope=ProblemScope.CRONTABS, command=DOCTOR)
+_NODE_FAULT = KindProperties(10, ProblemScope.NODES, AlertTable.V2, max_alerts=None, shows_command=True)
+# The alert stays open while a service fails on one node after another.
+_OF_SERVICE = KindProperties(
+    table=AlertTable.V4, max_alerts=200, key_fields=("election",), alarm="{fault}: {cause}", command=STATUS
+)
+
+PROPERTIES: dict[tuple[str, str], KindProperties] = {}
+"""The declarations, by kind and variant."""
+
+
+class ProblemKind(StrEnum):
+    """The kinds that an agent reports. Clients must tolerate unknown kinds from newer agents."""
+
+    def __new__(
+        cls, name: str, properties: KindProperties, variants: Mapping[str, dict[str, Any]] | None = None
+    ) -> Self:
+        """Declare a kind. `variants` has the properties that differ in its special cases."""
+        for variant, changes in {"": {}, **(variants or {})}.items():
+            PROPERTIES[name, variant] = properties._replace(**changes)
+        kind = str.__new__(cls, name)
+        kind._value_ = name
+        return kind
+
+    # fmt: off
+
+    # Leadership and the Redis servers.
+
+    NO_MAJORITY = "no-majority", _OUTAGE._replace(
+        scope=ProblemScope.LOCAL, is_outage=True, is_in_status_tables=True,
+        alarm="{node} {lost_majority}",
+        recovery="can reach the Redis servers again; {jobs_status}",
+    )
+    NO_LEADER = "no-leader", _OUTAGE._replace(
+        is_outage=True, needs_majority=True, is_in_status_tables=True,
+        alarm="no {job} can start: no node leads",
+        recovery="{jobs} run again",
+        removal="no node takes part in the election {election} any more",
+    )
+    LEADER_NOT_READY = "leader-not-ready", _OUTAGE._replace(
+        is_listed_at_once=False, command=DOCTOR,
+        alarm="{jobs} have stopped: {fault}",
+        recovery="{jobs} run again",
+        removal="no node takes part in the election {election} any more",
+    )
+    SERVER_DOWN = "server-down", _UNLIMITED_V1._replace(
+        delay_minutes=5, needs_majority=True, command=STATUS, is_in_status_tables=True, is_in_job_list=False,
+        alarm="{lost_server}; {jobs_status}",
+        recovery="{returned_server}",
+    )
+    NO_SPARE = "no-spare", KindProperties(
+        delay_minutes=10, table=AlertTable.V4, max_alerts=6, is_listed_at_once=False, command=STATUS,
+        alarm="one more failure stops all {jobs}: {cause}",
+        recovery="another node can take over the {jobs} again",
+        removal="the stopped nodes are no longer expected back",
+    )
+
+    # Jobs. Their clauses follow the job's name.
+
+    FAILED = "failed", _FAILURE._replace(alarm="failed")
+    STOPPED = "stopped", _FAILURE._replace(alarm="did not finish")
+    # The run's agent may only be restarting or frozen.
+    INTERRUPTED = "interrupted", _FAILURE._replace(delay_minutes=1, alarm="may not have finished")
+    MISSED = "missed", _FAILURE._replace(alarm="missed a run")
+    STUCK = "stuck", _OF_JOB._replace(alarm="got stuck")
+    LOST_RUNS = "lost-runs", KindProperties(is_past=True)
+    LATE_START = "late-start", _OF_JOB._replace(
+        table=AlertTable.V2, is_event=True, alarm="missed a run, but started it late"
+    )
+    UNCERTAIN_RUNS = "uncertain-runs", _OF_JOB._replace(
+        is_event=True, command="leader history", alarm="may have missed a run"
+    )
+
+    # Services.
+
+    SERVICE_DOWN = "service-down", _OF_SERVICE._replace(
+        delay_minutes=1,  # a hand-over may repair it
+        recovery="service {subject} runs again",
+        removal="service {subject} is no longer monitored: no node has it",
+    )
+    SERVICE_MOVED = "service-moved", _OF_SERVICE._replace(
+        delay_minutes=0, is_event=True, shares_alert_with="service-down"
+    )
+
+    # Cron and crontabs.
+
+    CRON_DOWN = "cron-down", _CRON_FAULT._replace(
+        is_listed_at_once=False,
+        alarm="{node} cannot start jobs: its cron is not running",
+        recovery="cron runs again on {node}",
+    )
+    CRONTAB = "crontab", _CRON_FAULT._replace(
+        job_state="refused",
+        alarm="{crontab_consequence}",
+        recovery="the fault in {file} is gone",
+    ), {
+        # A deploy may pass through a broken state. But nothing else would report a run without its guard.
+        ProblemVariant.JOBS_STOPPED: {"delay_minutes": 1, "stops_jobs": True, "job_state": "ignored"},
+        ProblemVariant.JOBS_UNGUARDED: {"delay_minutes": 1, "stops_jobs": True, "job_state": "unguarded"},
+        ProblemVariant.RUNS_UNGUARDED: {"delay_minutes": 0, "stops_jobs": True, "job_state": "unguarded"},
+    }
+    USER_REFUSED = "user-refused", _CRON_FAULT._replace(
+        table=AlertTable.V3, max_alerts=20, job_state="refused",
+        alarm="{crontab_consequence}",
+        recovery="no user in {file} is refused any more",
+    )
+    DRIFT = "drift", _CRON_FAULT._replace(
+        delay_minutes=DRIFT_MINUTES, is_listed_at_once=False, command="leader jobs",
+        alarm="a failover would change the jobs: the crontabs differ",
+        recovery="the crontabs agree again",
+    ), {
+        ProblemVariant.TIME_ZONES: {
+            "alarm": "a failover would change the jobs: the time zones differ",
+            "recovery": "the time zones agree again",
+        },
+        ProblemVariant.SETTINGS: {
+            "command": "leader config show",
+            "alarm": "a failover would change the jobs: the [jobs] settings differ",
+            "recovery": "the [jobs] settings agree again",
+        },
+    }
+    SCAN_INCOMPLETE = "scan-incomplete", _NODE_FAULT._replace(
+        command=DOCTOR, breaks_safeguard="missed-run-detection",
+        alarm="missed runs can go unnoticed: {node} cannot scan all crontabs",
+        recovery="{node} scans all crontabs again",
+        removal="the incomplete crontab scan of {node} now counts as intended",
+    )
+    NO_JOBS = "no-jobs", _UNLIMITED_V1._replace(
+        delay_minutes=5, is_event=True, stops_jobs=True, command=DOCTOR,
+        alarm="no job is scheduled: the last guarded crontab line is gone",
+    )
+
+    # Nodes.
+
+    PAUSED = "paused", KindProperties(is_in_status_tables=True, is_in_job_list=False)
+    UNFIT = "unfit", KindProperties(is_in_status_tables=True, is_in_job_list=False)
+    INCIDENT = "incident", KindProperties(is_past=True, is_in_job_list=False)
+    BARRED = "barred", _NODE_FAULT._replace(
+        alarm="{node} cannot lead: its Redis settings conflict with the cluster's",
+        recovery="{node} can lead again",
+        impact="it cannot take over",
+    )
+    QUORUM_CHANGE = "quorum-change", _NODE_FAULT._replace(
+        is_listed_at_once=False,
+        alarm="a quorum change is unfinished; {jobs_status}",
+        recovery="the quorum change has ended",
+        impact="elections may need both server lists, and no other change can begin",
+        remedy="repeat the command that began it",
+    )
+    CONFIG_REFUSED = "config-refused", _NODE_FAULT._replace(
+        table=AlertTable.V3, max_alerts=20, is_listed_at_once=False, command="leader config check",
+        alarm="{node} will fail at its next restart: its configuration is invalid",
+        recovery="the configuration of {node} is valid again",
+    )
+    UNDELIVERED = "undelivered", _NODE_FAULT._replace(
+        command=TEST_ALERT, shows_command=False, breaks_safeguard="alert-delivery",
+        alarm="{node} cannot send alerts: an on_trouble command fails",
+        recovery="an on_trouble command works again on {node}",
+    )
+    FEATURE_DOWN = "feature-down", _NODE_FAULT._replace(
+        command="journalctl -u leader",
+        alarm="{node} runs without these features: {cause}",
+        recovery="all features work again on {node}",
+        impact="elections and jobs continue without these features",
+    )
+    STORAGE = "storage", _UNLIMITED_V1._replace(
+        delay_minutes=1, scope=ProblemScope.LOCAL,
+        alarm="{node} may lose job results: it cannot store them",
+        recovery="can store job results again",
+        impact="this node may lack jobs' results and disables, and may not start catch-up jobs",
+    ), {
+        ProblemVariant.SYNC_FAILING: {"alarm": "{node} cannot report failed jobs: its sync with Redis fails"},
+    }
+    JOB_LIMIT = "job-limit", _UNLIMITED_V1._replace(
+        delay_minutes=1, command="leader jobs",
+        alarm="job results may get lost: the number of jobs is near a limit",
+        recovery="the number of jobs is no longer near a limit",
+        impact="beyond the limit, jobs lose their history",
+    )
+
+    # fmt: on
+
+
+def properties_of(kind: str, variant: str = "") -> KindProperties:
+    """Return a kind's properties. A kind of a newer release has the default ones."""
+    return PROPERTIES.get((kind, variant)) or PROPERTIES.get((kind, "")) or KindProperties()
+
+
+FAILURE_KINDS = frozenset(kind for kind in ProblemKind if properties_of(kind).shares_alert_with == "failed")
+"""The ways in which a run can fail. They have the names of its states."""
+ALERTED_KINDS = frozenset(kind for kind in ProblemKind if properties_of(kind).delay_minutes is not None)
