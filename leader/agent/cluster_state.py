@@ -12,8 +12,6 @@ from leader.election.worker import RedisElectionWorker
 from leader.job_history.service import JobManagementService
 from leader.membership.entry import (
     ALERTS,
-    ALERTS_V3,
-    ALERTS_V4,
     CONFIG_REFUSED,
     CRON_FAILOVER,
     FAILED_PREFIX,
@@ -54,6 +52,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
 ) -> ClusterState:
     """Collect the snapshot. `rejection` is the reason why the Redis servers reject this node, if they do."""
     disables = ((name.partition(":"), disable) for name, disable in jobs.history.disables.items())
+    others = [entry for node, (_, entry) in registry.nodes().items() if node != status.node]
     return ClusterState(
         view=status,
         now_ms=clock.wall_ms(),
@@ -85,8 +84,8 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         nodes_without_owed_lines=cluster.nodes_without(OWED_LINES),
         conditions=_conditions(status, rejection, registry, records, features),
         nodes_without_safeguards=cluster.nodes_without(SAFEGUARDS),
-        nodes_without_v3_alerts=cluster.nodes_without(ALERTS_V3),
-        nodes_without_v4_alerts=cluster.nodes_without(ALERTS_V4),
+        alert_kinds={each.node: each.alert_kinds for each in others if each.alert_kinds is not None},
+        older_features={each.node: each.features for each in others if each.alert_kinds is None},
         is_synced=records.has_synced,
         nodes_unable_to_check=cluster.nodes_with_failed(ALERTS, INVENTORY),
         is_cron_state_complete=not cluster.nodes_with_failed(INVENTORY, CRON_FAILOVER),

@@ -31,6 +31,7 @@ from leader.alerts.senders import (
     current_outage_senders,
     has_joint_recovery,
     plan_outage_senders,
+    rank_senders,
 )
 from leader.base.digests import blake2b_digest
 from leader.base.durations import HOUR_MS, MINUTE_MS
@@ -38,10 +39,9 @@ from leader.base.immutable import immutable
 from leader.base.steps import Steps
 from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.model.cluster_state import ClusterState, DeliveryFailure
-from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
+from leader.model.job_history import JobHistory
 from leader.model.job_status import LateRunOutcome
-from leader.model.node_ranking import rank_nodes
-from leader.problems.kinds import FAILURE_KINDS, AlertTable, ProblemKind
+from leader.problems.kinds import ALERTED_KINDS, ProblemKind
 from leader.problems.model import (
     Problem,
     ProblemReport,
@@ -55,6 +55,7 @@ LATE_START_MINUTES = 5
 BOOT_MINUTES = 5
 SETTLE_MINUTES = 1
 """After a start or an outage, the other nodes' runs and inventories take time to arrive."""
+UNDETECTED_KIND_MINUTES = 24 * 60
 BASELINE_KEY = "cluster"
 NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more")
 
@@ -102,6 +103,8 @@ class AlertEngine:
         """Unlike `_first_seen`, it does not count the time of the job's earlier failures."""
         self._interrupted_since: FirstSeen = {}
         """The same for an interrupted run, even if a later run of its job has succeeded."""
+        self._undetected_since: dict[str, int] = {}
+        """By key, since when no live node has had the rule for an open alert."""
         self._connected_at: int | None = None
         self._reachable_at: int | None = None
         """Since when at least one Redis server has been responding."""
@@ -163,6 +166,7 @@ class AlertEngine:
                     partial(self._raise_overtaken_failure, state, previous, uptime_ms)
                 )
             yield from self._for_each_alert(partial(self._resolve_alert, state))
+            yield from self._close_undetected_kinds(state, uptime_ms)
 
     def raise_alert(self, problem: Problem, now_ms: int, age_ms: int = 0) -> None:
         """Create or reopen the alert for a problem that began `age_ms` ago."""
@@ -240,9 +244,12 @@ class AlertEngine:
         self._tables.alerts.put(alert_key(alert.problem), alert)
 
     def _for_each_alert(self, function: Callable[[Alert], None]) -> Steps[None]:
-        for listed in tuple(self._tables.alerts.values()):
-            # A delivery may be recorded between two steps, and writing the listed version would undo it.
-            if (alert := self._find(listed.problem)) is not None:
+        """Call `function` with each alert of a kind that this node detects."""
+        for key in tuple(self._tables.alerts):
+            # A delivery may be recorded between two steps, so each alert is read in its own step.
+            alert = self._tables.alerts.get(key)
+            # Under another key, its delivery would never be recorded.
+            if alert is not None and alert.problem.kind in ALERTED_KINDS and key == alert_key(alert.problem):
                 function(alert)
             yield
 
@@ -291,16 +298,7 @@ class AlertEngine:
         return self._sender_order(state, problem)[:1] == [node]
 
     def _sender_order(self, state: ClusterState, problem: Problem) -> list[str]:
-        is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith(UNCALLED_NONCE_PREFIX)
-        if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
-            return []  # an older leader sends these itself
-        unable = state.nodes_without_safeguards if problem.properties.table is AlertTable.V2 else ()
-        if problem.properties.table is AlertTable.V3:
-            unable = state.nodes_without_v3_alerts
-        elif problem.properties.table is AlertTable.V4:
-            unable = state.nodes_without_v4_alerts
-        senders = [node for node in state.notifiers if node not in unable]
-        return rank_nodes(state, senders, problem.election) if self._may_send else []
+        return rank_senders(state, problem) if self._may_send else []
 
     def _senders_before(
         self, state: ClusterState, problem: Problem, *, is_joint: bool
@@ -405,6 +403,21 @@ class AlertEngine:
             )
             if is_refuted and self.is_sender(state, alert.problem):
                 self._put(alert.withdrawn(self._baseline_ms()))
+
+    def _close_undetected_kinds(self, state: ClusterState, uptime_ms: int) -> Steps[None]:
+        """Close the alerts that a newer release has left behind, as after a downgrade.
+
+        Nobody knows whether their problems have ended, so no notification is sent.
+        """
+        previous, self._undetected_since = self._undetected_since, {}
+        kinds = set[str](ALERTED_KINDS).union(*(state.alert_kinds.get(node, ()) for node in state.alive))
+        for key in tuple(self._tables.alerts) if self.is_settled else ():
+            alert = self._tables.alerts.get(key)
+            if alert is not None and not alert.is_closed and alert.problem.kind not in kinds:
+                since_ms = self._undetected_since[key] = previous.get(key, uptime_ms)
+                if _has_lasted(UNDETECTED_KIND_MINUTES, since_ms, uptime_ms):
+                    self._tables.alerts.put(key, alert.closed_silently(state.now_ms))
+            yield
 
     def _resolve_alert(self, state: ClusterState, alert: Alert) -> None:
         if alert.resolution or alert.problem.properties.is_event or alert.problem.key in self._first_seen:

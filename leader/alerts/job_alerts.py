@@ -30,7 +30,7 @@ def late_start_alerts(
         return
     miss = find(replace(event, kind=ProblemKind.MISSED))
     if miss is not None and not miss.is_closed and is_refuted_miss(state, miss.problem):
-        yield miss.withdrawn(since_ms) if miss.is_unsent else miss.superseded(state.now_ms)
+        yield miss.withdrawn(since_ms) if miss.is_unsent else miss.closed_silently(state.now_ms)
 
 
 def overtaken_failure(

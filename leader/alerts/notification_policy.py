@@ -96,8 +96,8 @@ class Alert:
             deliveries=self.deliveries,
         )
 
-    def superseded(self, now_ms: int) -> "Alert":
-        """Return the alert closed without a final notification, because another alert reports its end."""
+    def closed_silently(self, now_ms: int) -> "Alert":
+        """Return the alert closed without a final notification, as when another alert reports its end."""
         deliveries = {name: last._replace(is_final=True) for name, last in self.deliveries.items()}
         return replace(
             self,

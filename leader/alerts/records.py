@@ -122,11 +122,18 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
         clamp_int(document["raised_ms"]),
         clamp_int(document["episode"]),
         bool(document["is_flapping"]),
-        AlertResolution(document["resolution"]) if document["resolution"] else None,
+        _decode_resolution(document["resolution"]),
         clamp_int(document["resolved_ms"]),
         bool(document["is_closed"]),
         deliveries,
     )
+
+
+def _decode_resolution(value: str | None) -> AlertResolution | None:
+    """Decode a resolution. One of a newer release counts as an end without a repair."""
+    if not value:
+        return None
+    return AlertResolution(value) if value in tuple(AlertResolution) else AlertResolution.REMOVED
 
 
 def _decode_baseline(values: list[Any]) -> SharedAlertEngineState:
@@ -170,7 +177,8 @@ NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V2, max_records=1000 +
 V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V3, max_records=50, old_max_records=None)
 """It is small because the stamps of all tables must fit into one Redis reply."""
 V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.V4, max_records=300)
-ALERT_SCHEMAS = (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA)
+CURRENT_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.CURRENT, max_records=350)
+ALERT_SCHEMAS = (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA, CURRENT_ALERT_SCHEMA)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history
 )

@@ -7,13 +7,33 @@ undelivered. It therefore also works if that sender hangs or runs an older relea
 from collections.abc import Collection, Iterable
 
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Alert, Notification
+from leader.alerts.older_agents import is_sent_by_first_release, may_join_recoveries, reads_table
 from leader.base.durations import MINUTE_MS
 from leader.model.cluster_state import ClusterState
+from leader.model.node_ranking import rank_nodes
+from leader.problems.kinds import ALERTED_KINDS
+from leader.problems.model import Problem
 
 ATTEMPTS_BEFORE_TAKEOVER = 2
 MAX_STAGGER_TIMEOUTS = 1.5
 """Limits the total delay in a large cluster. From the fourth node on, all have the same delay."""
 OUTAGE_SENDER_EXPIRY_LEASES = 3
+
+
+def detects(state: ClusterState, node: str, problem: Problem) -> bool:
+    """Return whether a node's release has the rule for a problem. Any other would take it for resolved."""
+    if node in state.older_features:
+        return reads_table(state, node, problem.properties.table)
+    return problem.kind in state.alert_kinds.get(node, ALERTED_KINDS)
+
+
+def rank_senders(state: ClusterState, problem: Problem) -> list[str]:
+    """Return the nodes that can send a problem's alert, in the order in which they try."""
+    if is_sent_by_first_release(state, problem):
+        return []
+    return rank_nodes(
+        state, [node for node in state.notifiers if detects(state, node, problem)], problem.election
+    )
 
 
 def choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
@@ -51,10 +71,7 @@ def current_outage_senders(
 
 def has_joint_recovery(state: ClusterState, alert: Alert) -> bool:
     """Return whether the alert of a local problem is over. One node sends that for all its reporters."""
-    if not alert.problem.is_local or not alert.is_over(state.now_ms):
-        return False
-    # An older node sends its own recovery at once, and those of other nodes only by a takeover.
-    return not any(node in state.alive for node in state.nodes_without_v4_alerts)
+    return alert.problem.is_local and alert.is_over(state.now_ms) and may_join_recoveries(state)
 
 
 def awaits_other_recoveries(alert: Alert, reports: Iterable[Alert | None], now_ms: int) -> bool:

@@ -77,10 +77,8 @@ WAITING_CALLS = "waiting-calls"
 JOB_STOP = "job-stop"
 OWED_LINES = "owed-lines"
 MUTES = "mutes"
-ALERTS_V3 = "alerts-v3"
-"""The feature of a node that detects and sends the problems of `V3_ALERT_KINDS`."""
-ALERTS_V4 = "alerts-v4"
-"""The same for `V4_ALERT_KINDS`."""
+ALERTS_V3, ALERTS_V4 = "alerts-v3", "alerts-v4"
+"""Older agents choose the sender of an alert by these, instead of by `alert_kinds`."""
 FEATURES = (
     JOB_CONTROL,
     LINE_HISTORY,
@@ -176,6 +174,8 @@ class NodeRegistryEntry:
     features: tuple[str, ...] = ()
     services: tuple[ServiceReport, ...] | None = None
     """None for an older agent, and while service failover is down."""
+    alert_kinds: tuple[str, ...] | None = None
+    """The kinds of problems for which it raises, sends and resolves alerts; None for an older agent."""
 
     def marked(self, prefix: str) -> tuple[str, ...]:
         """Return the items of `features` that have this prefix, without it."""
@@ -216,7 +216,7 @@ def decode(node: str, text: str) -> NodeRegistryEntry | None:
     """Parse a node's JSON entry, or return None if this version cannot read it."""
     try:
         values = json.loads(text)
-        ahead_s = values.get("ahead_s")
+        ahead_s, alert_kinds = values.get("ahead_s"), values.get("alert_kinds")
         return NodeRegistryEntry(
             node=node,
             version=_sanitize(values["version"]),
@@ -242,6 +242,7 @@ def decode(node: str, text: str) -> NodeRegistryEntry | None:
             cron=read_cron_status(values.get("cron")),
             features=tuple(map(_sanitize, values.get("features", ()))),
             services=decode_service_reports(values.get("services")),
+            alert_kinds=tuple(map(_sanitize, alert_kinds)) if isinstance(alert_kinds, list) else None,
         )
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         return None

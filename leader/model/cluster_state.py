@@ -125,11 +125,11 @@ class ClusterState:
     conditions: Mapping[str, NodeConditions] = field(default_factory=dict)
     scan_histories: Mapping[str, ScanHistory] = field(default_factory=dict)
     nodes_without_safeguards: Collection[str] = ()
-    """The nodes of a release that neither reports its safeguards nor alerts about `NODE_FAULT_KINDS`."""
-    nodes_without_v3_alerts: Collection[str] = ()
-    """The nodes of a release that does not alert about `V3_ALERT_KINDS`."""
-    nodes_without_v4_alerts: Collection[str] = ()
-    """The nodes of a release that does not alert about `V4_ALERT_KINDS`."""
+    """The nodes of a release that does not report its safeguards."""
+    alert_kinds: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """The kinds of problems for which each other node raises alerts."""
+    older_features: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """The features of the other nodes that publish no `alert_kinds`, which are those of 0.5 and earlier."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
     nodes_unable_to_check: Collection[str] = ()

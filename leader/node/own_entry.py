@@ -28,6 +28,7 @@ from leader.model.node_cron import NodeCronStatus
 from leader.model.services import ServiceReport
 from leader.node.health_checker import HealthChecker
 from leader.node.successor_waiter import SuccessorWaiter
+from leader.problems.kinds import ALERTED_KINDS
 from leader.records.store import SharedRecordStore
 
 ENTRY_CACHE_NS = 20 * MILLISECOND_NS
@@ -143,6 +144,7 @@ class NodeRegistryEntryBuilder:
             leaves=self.successor_waiter.is_waiting or self.is_draining(),
             cron=self.features.cron_status(),
             services=self.features.service_reports(),
+            alert_kinds=ALERTED_KINDS,
             features=published_features(
                 self.features.failed(),
                 has_receivers=bool(self.config.jobs.on_trouble) and can_send,

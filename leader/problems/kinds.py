@@ -295,4 +295,5 @@ def properties_of(kind: str, variant: str = "") -> KindProperties:
 
 FAILURE_KINDS = frozenset(kind for kind in ProblemKind if properties_of(kind).shares_alert_with == "failed")
 """The ways in which a run can fail. They have the names of its states."""
-ALERTED_KINDS = frozenset(kind for kind in ProblemKind if properties_of(kind).delay_minutes is not None)
+ALERTED_KINDS = tuple(kind for kind in ProblemKind if properties_of(kind).delay_minutes is not None)
+"""Each node publishes these. Only a node that has an alert's kind raises, sends or resolves it."""

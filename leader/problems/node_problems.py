@@ -31,9 +31,8 @@ SCAN_ERRORS: dict[str, str] = {
 
 def node_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield the faults of the live nodes."""
-    for rule in (_rejections, _quorum_change, _refused_files, _delivery, _failed_features, _incomplete_scans):
+    for rule in RULES:
         yield from rule(state)
-    yield from spare_leader_problems(state)
 
 
 # A node that the servers reject.
@@ -189,3 +188,14 @@ def find_scan_resolution(state: ClusterState, node: str) -> AlertResolution | No
     if snapshot.inventory.is_complete or (history is not None and history.incomplete_since_ms is None):
         return AlertResolution.RECOVERED
     return AlertResolution.REMOVED
+
+
+RULES = (
+    _rejections,
+    _quorum_change,
+    _refused_files,
+    _delivery,
+    _failed_features,
+    _incomplete_scans,
+    spare_leader_problems,
+)

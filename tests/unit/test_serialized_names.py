@@ -65,7 +65,8 @@ FIELDS = {
     NodePauseResult: "pause warning",
     RunningJobsSummary: "election guarded jobs is_returning due_line services owners leftovers",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
-    " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services",
+    " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services"
+    " alert_kinds",
     ServiceReport: "election name state is_stable exit_code failed_ms blocker mark leftover",
     ServiceStatus: "election name leader is_leader_reporting nodes",
     PublishedLeadershipEndCause: "election term cause reason",

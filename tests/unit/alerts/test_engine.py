@@ -13,6 +13,7 @@ from leader.missed_runs.call_rules import is_false_miss
 from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
 from leader.model.cluster_state import ClusterState, DeliveryFailure
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
+from leader.model.faults import FaultText
 from leader.model.inventory import MAX_ISSUES, CrontabIssue
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
@@ -23,7 +24,14 @@ from leader.problems import job_problems
 from leader.problems.kinds import properties_of
 from leader.problems.problem_rules import find_problems
 from tests.simulation import alert_cluster
-from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems, update_engine
+from tests.simulation.alert_cluster import (
+    RELEASE_FEATURES,
+    START_MS,
+    AlertCluster,
+    CronEntry,
+    listed_problems,
+    update_engine,
+)
 
 SYNC, NIGHT = CronEntry("sync", 1), CronEntry("night", daily_at=8)
 
@@ -295,8 +303,8 @@ def test_outage_senders_exclude_dead_nodes_and_failing_commands() -> None:
 @pytest.mark.parametrize(
     ("overrides", "kinds"),
     [
-        ({"limit_warning": "full"}, ["job-limit"]),
-        ({"storage_problem": "full"}, ["storage"] * 2),
+        ({"limit_warning": FaultText("full")}, ["job-limit"]),
+        ({"storage_problem": FaultText("full")}, ["storage"] * 2),
         ({"cron_faults": [NodeCronReadinessFault("default", "c", CronReadiness.NO_LINES)]}, []),
         (
             {
@@ -392,7 +400,7 @@ def test_faulty_job_keeps_its_alert_open_and_other_jobs_are_notified(
 def test_refused_user_raises_an_alert_only_for_a_system_crontab(files: list[str], count: int) -> None:
     """The job runs nowhere, and no miss is recorded. A released leader would resolve the alert."""
     cluster = AlertCluster([CronEntry("sync", 1)])
-    cluster.overrides["nodes_without_v3_alerts"] = {cluster.leader}
+    cluster.overrides["older_features"] = {cluster.leader: RELEASE_FEATURES["0.3"]}
     machine = cluster.machines["b"]
     node = machine.inventory
     findings = tuple(CrontabIssue("crontab-user-refused", file, 1) for file in files)

@@ -17,7 +17,7 @@ from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.runs import JobKey
 from leader.problems.model import Problem
 from leader.problems.outages import Outage, find_outage
-from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
+from tests.simulation.alert_cluster import RELEASE_FEATURES, START_MS, AlertCluster, CronEntry
 
 NIGHT_MS = START_MS + 8 * MINUTE_MS
 
@@ -122,7 +122,7 @@ def test_recovery_of_a_follower_that_was_cut_off_does_not_claim_an_outage(cluste
 
 def test_each_node_sends_its_own_recovery_beside_an_older_node(cluster: AlertCluster) -> None:
     """That node sends its own in any case, and would not send those of the others in time."""
-    cluster.overrides["nodes_without_v4_alerts"] = {"a"}
+    cluster.overrides["older_features"] = {"a": RELEASE_FEATURES["0.4"]}
     cluster.has_majority = False
     messages(cluster, 3)
     cluster.has_majority = True

@@ -203,7 +203,7 @@ def test_is_leader_jobs_are_named_by_their_lines(state, jobs: str, expected: str
         for n, job in enumerate(jobs.split(), 1)
     ]
     report = build_report("default", LeaderlessPeriod(0, 1, "a", "b", 2), lines, "no node led (a:1)")
-    alerts, events = MemoryTable(), AgentEventBus()
+    alerts, events = MemoryTable(), AgentEventBus("a")
     events.subscribe(EventAlertRecorder(alerts, NodeRegistry(), has_receivers=True).on_event)
     publish_uncertain_runs(events, report, lines, 2)
     notification = Notification(*alerts.values(), reports_problem=True, is_final=True)

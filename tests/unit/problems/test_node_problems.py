@@ -13,6 +13,7 @@ from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.node_problems import SCAN_WARNING_MS, find_scan_resolution, update_scan_history
 from leader.problems.problem_rules import find_problems, report_from_status
 from tests.simulation.alert_cluster import (
+    RELEASE_FEATURES,
     START_MS,
     AlertCluster,
     CronEntry,
@@ -82,15 +83,15 @@ def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: s
 @pytest.mark.parametrize(
     ("kind", "older"),
     [
-        ("barred", "nodes_without_safeguards"),
-        ("config-refused", "nodes_without_v3_alerts"),
-        ("no-spare", "nodes_without_v4_alerts"),
+        ("barred", "0.2"),
+        ("config-refused", "0.3"),
+        ("no-spare", "0.4"),
     ],
 )
 def test_alert_is_sent_by_a_current_node_while_an_older_one_leads(kind: str, older: str) -> None:
     """The older one does not detect the fault."""
     cluster = cluster_with(kind)
-    cluster.overrides[older] = {"a"}
+    cluster.overrides["older_features"] = {"a": RELEASE_FEATURES[older]}
     problem, *others = find_problems(cluster.state("a"))
     cluster.run(1)
     senders = [

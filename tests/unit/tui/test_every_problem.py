@@ -38,7 +38,7 @@ from leader.server.http import HttpRequest
 from leader.server.router import Router
 from leader.tui.decode import read_verdict
 from leader.tui.health import evaluate_health
-from leader.tui.status_screen import KINDS_IN_PIPED_TABLES, piped_status, terminal_status
+from leader.tui.status_screen import piped_status, terminal_status
 from leader.tui.top.overview import DashboardOverviewData, render_overview
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
@@ -292,7 +292,7 @@ def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
     assert set(severities(verdict).values()) == {problem.severity.upper()}
     assert "Nothing is wrong" not in texts["doctor"]
     assert kind in kinds_in_metrics(verdict)
-    if not problem.job and kind not in KINDS_IN_PIPED_TABLES:
+    if not problem.job and not problem.properties.is_in_status_tables:
         assert problem.message in render(*piped_status(verdict, (), None), width=None)
 
 

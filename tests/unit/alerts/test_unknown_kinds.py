@@ -1,0 +1,49 @@
+"""Only the nodes that detect a kind of problem handle its alerts."""
+
+from leader.alerts.notification_policy import Alert, AlertDeliveryRecord
+from leader.alerts.records import CURRENT_ALERT_SCHEMA
+from leader.alerts.senders import rank_senders
+from leader.problems.kinds import ALERTED_KINDS
+from leader.problems.model import Problem
+from tests.simulation.alert_cluster import RELEASE_FEATURES, START_MS, AlertCluster
+from tests.unit.alerts.test_engine import sent
+
+FUTURE = Alert(
+    Problem("future", "a fault"), START_MS, deliveries={"pager": AlertDeliveryRecord(1, "", False, START_MS)}
+)
+DAY_MINUTES = 24 * 60
+
+
+def test_only_nodes_that_publish_a_kind_send_it():
+    """The leader is of 0.5, and b is of this release."""
+    cluster = AlertCluster([])
+    cluster.overrides = {"older_features": {"a": RELEASE_FEATURES["0.5"]}, "alert_kinds": {"c": ["future"]}}
+    assert rank_senders(cluster.state("b"), FUTURE.problem) == ["c"]
+    assert rank_senders(cluster.state("b"), Problem("no-spare", "")) == ["a", "b"]
+
+
+def test_unknown_alert_closes_silently_a_day_after_the_last_node_that_detects_it():
+    """Until then it is neither sent, resolved nor rewritten."""
+    cluster = AlertCluster([], "a")
+    cluster.tables.alerts.put("key", FUTURE)
+    cluster.overrides = {"alive": {"a", "new"}, "alert_kinds": {"new": (*ALERTED_KINDS, "future")}}
+    assert sent(cluster, DAY_MINUTES + 5) == []
+    del cluster.overrides["alive"]
+    assert sent(cluster, DAY_MINUTES) == []
+    assert cluster.tables.alerts == {"key": FUTURE}
+    assert sent(cluster, 5) == []
+    assert [alert.is_closed for alert in cluster.tables.alerts.values()] == [True]
+
+
+def test_record_with_unknown_fields_and_values_is_read():
+    """It would otherwise be deleted."""
+    record = CURRENT_ALERT_SCHEMA.encode(FUTURE) | {"resolution": "expired", "new": 1}
+    record["problem"] |= {"variant": "rare", "new": 1}
+    assert CURRENT_ALERT_SCHEMA.decode(record).resolution == "removed"
+
+
+def test_alert_under_an_unknown_key_is_not_sent():
+    """It would be repeated at every check."""
+    cluster = AlertCluster([])
+    cluster.tables.alerts.put("key", Alert(Problem("job-limit", "a fault"), START_MS))
+    assert sent(cluster, 5) == []
