@@ -23,6 +23,7 @@ from leader.alerts.notification_policy import (
     is_delivered,
     sort_notifications,
 )
+from leader.alerts.older_agents import ServiceAlertKeys, for_all_services, for_one_service, is_of_service
 from leader.alerts.resolution import find_resolution, is_refuted_interruption, is_refuted_miss
 from leader.alerts.senders import (
     TakeoverTimer,
@@ -98,6 +99,7 @@ class AlertEngine:
         self._tables = tables
         self._receivers = receivers
         self._takeovers = {name: TakeoverTimer(name, command_timeout_ms) for name in receivers}
+        self._service_keys = ServiceAlertKeys()
         self._first_seen: FirstSeen = {}
         self._awaits_late_start_since: FirstSeen = {}
         """Unlike `_first_seen`, it does not count the time of the job's earlier failures."""
@@ -134,8 +136,9 @@ class AlertEngine:
         # At the first check after an outage, the registry may not show the correct sender yet.
         self._may_send = self._connected_at not in (None, uptime_ms)
         self.is_settled = _has_lasted(SETTLE_MINUTES, self._connected_at, uptime_ms)
-        problems, awaiting = {}, []
-        for problem in self._alertable_problems(state, of_jobs):
+        self._service_keys.update(state)
+        problems, awaiting = dict[tuple[str, ...], Problem](), []
+        for problem in self._service_keys.apply(self._alertable_problems(state, of_jobs)):
             problems[problem.key] = problem
             if _may_start_late(state, problem):
                 awaiting.append(problem.key)
@@ -148,6 +151,7 @@ class AlertEngine:
         if self._receivers:
             # This comes first, so that a failure of the late run is a new alert, which is sent at once.
             yield from self._report_late_starts(state)
+            self._migrate_service_alerts(state)
             self._report_service_moves(state)
             open_alerts = Counter(
                 alert.problem.kind for alert in self._tables.alerts.values() if not alert.is_closed
@@ -359,12 +363,26 @@ class AlertEngine:
                         self._put(alert)
             yield
 
+    def _migrate_service_alerts(self, state: ClusterState) -> None:
+        alerts = (
+            each
+            for each in self._tables.alerts.values()
+            if not each.is_closed and is_of_service(each.problem)
+        )
+        for alert in sorted(alerts, key=lambda alert: alert.problem.subject):
+            if alert is self._find(alert.problem) and self.is_sender(state, for_one_service(alert.problem)):
+                for changed in self._service_keys.migrate(alert, self._find, state.now_ms):
+                    self._put(changed)
+
     def _report_service_moves(self, state: ClusterState) -> None:
-        for move in service_moves(state):
-            last = self._find(move)
+        for move in self._service_keys.apply(service_moves(state)):
+            earlier = filter(None, map(self._find, (for_one_service(move), for_all_services(move))))
             # An alert that was open at or after the failure has told of it, and of the recovery.
-            is_new = last is None or (last.is_closed and max(last.raised_ms, last.resolved_ms) < move.at_ms)
+            is_new = all(
+                each.is_closed and max(each.raised_ms, each.resolved_ms) < move.at_ms for each in earlier
+            )
             if is_new and self.is_sender(state, move):
+                last = self._find(move)
                 alert = last.reopened(move, state.now_ms) if last else Alert(move, move.at_ms)
                 self._put(replace(alert, raised_ms=move.at_ms))
 

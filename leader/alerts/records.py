@@ -11,6 +11,7 @@ from typing import Any
 from leader.alerts.engine import AlertTables, SharedAlertEngineState
 from leader.alerts.mute_policy import MuteEntries
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord
+from leader.alerts.older_agents import for_all_services
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.sanitize import printable
 from leader.base.validators import clamp_int, require_name
@@ -129,6 +130,11 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
     )
 
 
+def _decode_v4_alert(document: dict[str, Any]) -> Alert:
+    alert = _decode_alert(document)
+    return replace(alert, problem=for_all_services(alert.problem))
+
+
 def _decode_resolution(value: str | None) -> AlertResolution | None:
     """Decode a resolution. One of a newer release counts as an end without a repair."""
     if not value:
@@ -176,7 +182,7 @@ ALERT_SCHEMA = ReplicatedTableSchema(
 NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V2, max_records=1000 + MAX_LINES)
 V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V3, max_records=50, old_max_records=None)
 """It is small because the stamps of all tables must fit into one Redis reply."""
-V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.V4, max_records=300)
+V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.V4, max_records=300, decode=_decode_v4_alert)
 CURRENT_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.CURRENT, max_records=350)
 ALERT_SCHEMAS = (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA, CURRENT_ALERT_SCHEMA)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(

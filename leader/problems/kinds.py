@@ -46,6 +46,8 @@ class ProblemVariant(StrEnum):
     SYNC_FAILING = "sync-failing"
     TIME_ZONES = "time-zones"
     SETTINGS = "settings"
+    ALL_SERVICES = "all-services"
+    """One alert for all services of an election, as in release 0.5."""
 
 
 class KindProperties(NamedTuple):
@@ -109,8 +111,9 @@ _CRON_FAULT = _UNLIMITED_V1._replace(delay_minutes=5, scope=ProblemScope.CRONTAB
 _NODE_FAULT = KindProperties(10, ProblemScope.NODES, AlertTable.V2, max_alerts=None, shows_command=True)
 # The alert stays open while a service fails on one node after another.
 _OF_SERVICE = KindProperties(
-    table=AlertTable.V4, max_alerts=200, key_fields=("election",), alarm="{fault}: {cause}", command=STATUS
+    max_alerts=200, key_fields=("election", "subject"), alarm="{fault}: {cause}", command=STATUS
 )
+_SERVICE_VARIANTS = {ProblemVariant.ALL_SERVICES: {"table": AlertTable.V4, "key_fields": ("election",)}}
 
 PROPERTIES: dict[tuple[str, str], KindProperties] = {}
 """The declarations, by kind and variant."""
@@ -184,10 +187,10 @@ class ProblemKind(StrEnum):
         delay_minutes=1,  # a hand-over may repair it
         recovery="service {subject} runs again",
         removal="service {subject} is no longer monitored: no node has it",
-    )
+    ), _SERVICE_VARIANTS
     SERVICE_MOVED = "service-moved", _OF_SERVICE._replace(
         delay_minutes=0, is_event=True, shares_alert_with="service-down"
-    )
+    ), _SERVICE_VARIANTS
 
     # Cron and crontabs.
 

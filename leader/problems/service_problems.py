@@ -1,11 +1,7 @@
-"""The problem of a service that does not run on its leader, and the event of one that has moved.
-
-An election has one alert for both, since their table is small. So each names only its first service.
-"""
+"""The problem of a service that does not run on its leader, and the event of one that has moved."""
 
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import groupby
 
 from leader.model.cluster_state import ClusterState
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, ServiceStatus
@@ -23,10 +19,10 @@ BLOCKERS: dict[str, str] = {
 
 
 def service_problems(state: ClusterState) -> Iterator[Problem]:
-    """Yield a problem for each election whose leader reports a service as failing or absent."""
+    """Yield a problem for each service that its leader reports as failing or absent."""
     down = [(service, own) for service in state.services if (own := service.on_leader) and own.is_down]
-    for _, of_election in groupby(down, lambda pair: pair[0].election):
-        (service, report), *others = of_election
+    for service, report in down:
+        others = [each.name for each, _ in down if each.election == service.election and each is not service]
         if report.state is ServiceState.ABSENT:
             cause = f"the leader {service.leader} has no `leader run` for it"
         elif report.leftover:
@@ -36,14 +32,14 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
         advice = ""
         if report.blocker in BLOCKERS:  # a newer release may have other reasons
             advice = f"{service.leader} still leads {service.election} because {BLOCKERS[report.blocker]}"
-        detail = f"also down: {list_names([other.name for other, _ in others])}" if others else ""
+        detail = f"also down: {list_names(others)}" if others else ""
         yield replace(
             _problem(ProblemKind.SERVICE_DOWN, service, "is down", cause), advice=advice, detail=detail
         )
 
 
 def service_moves(state: ClusterState) -> list[Problem]:
-    """Return each election's latest move: a service that failed on another node, and works on the leader.
+    """Return the services that failed on another node and work on the leader, the latest failure first.
 
     It waits for a minute of running. A service that is broken everywhere then causes one alert, not three.
     """
@@ -55,8 +51,8 @@ def service_moves(state: ClusterState) -> list[Problem]:
             cause = f"it failed on {node}{_describe_exit(report)}"
             move = _problem(ProblemKind.SERVICE_MOVED, service, f"moved to {service.leader}", cause)
             moves.append(replace(move, at_ms=report.failed_ms))
-    latest = {move.election: move for move in sorted(moves, key=lambda move: move.at_ms)}
-    return list(latest.values())[: properties_of(ProblemKind.SERVICE_MOVED).max_alerts]
+    moves.sort(key=lambda move: -move.at_ms)
+    return moves[: properties_of(ProblemKind.SERVICE_MOVED).max_alerts]
 
 
 def find_service_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:

@@ -33,10 +33,11 @@ def test_each_blocker_has_a_message():
     assert BLOCKERS.keys() == set(ServiceMoveBlockReason)
 
 
-def test_election_has_one_problem_for_all_its_services():
+def test_each_service_that_is_down_has_a_problem():
     """A follower's failure is none."""
-    (problem,) = service_problems(state_with(a=(FAILING, replace(FAILING, name="mailer"))))
-    assert (problem.subject, problem.detail, problem.key) == ("mailer", "also down: worker", DOWN.key)
+    mailer, worker = service_problems(state_with(a=(FAILING, replace(FAILING, name="mailer"))))
+    assert (mailer.subject, mailer.detail) == ("mailer", "also down: worker")
+    assert mailer.key != worker.key == DOWN.key
     assert list(service_problems(state_with(a=(STARTED,), b=(FAILING,)))) == []
 
 
