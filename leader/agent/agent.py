@@ -196,6 +196,7 @@ class Agent:
             self.features,
             self.records,
             is_draining=lambda: any(map(self.driver.member.drain_phase, self.driver.electors)),
+            current_pause=lambda: self.controller.current_pause,
         )
         return RedisElectionWorkerContext(
             feed=self.driver.feed_each,

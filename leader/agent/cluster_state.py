@@ -20,6 +20,7 @@ from leader.membership.entry import (
     JOB_CONTROL,
     LINE_HISTORY,
     OWED_LINES,
+    PAUSED_INDEFINITELY,
     QUORUM_CHANGE,
     SAFEGUARDS,
     SERVICE_FAILOVER,
@@ -125,6 +126,7 @@ def _conditions(
             [name for name, cron in (entry.readiness or {}).items() if cron.state is CronReadiness.READY],
             HOSTS_SERVER in entry.features,
             SYNC_FAILING in entry.features,
+            PAUSED_INDEFINITELY in entry.features,
         )
         for node, (_, entry) in registry.nodes().items()
     }

@@ -23,7 +23,13 @@ from leader.alerts.notification_policy import (
     is_delivered,
     sort_notifications,
 )
-from leader.alerts.older_agents import ServiceAlertKeys, for_all_services, for_one_service, is_of_service
+from leader.alerts.older_agents import (
+    ServiceAlertKeys,
+    for_all_services,
+    for_one_service,
+    is_of_service,
+    raises_for_older_sender,
+)
 from leader.alerts.resolution import find_resolution, is_refuted_interruption, is_refuted_miss
 from leader.alerts.senders import (
     TakeoverTimer,
@@ -158,7 +164,7 @@ class AlertEngine:
             )
             for problem in problems.values():
                 self._time_interruption(problem, previous, uptime_ms)
-                is_due = self.is_sender(state, problem) and self._is_raised(problem, uptime_ms)
+                is_due = self._may_raise(state, problem) and self._is_raised(problem, uptime_ms)
                 if is_due and self._reserve_room(problem, open_alerts):
                     with _isolate(state, problem):
                         self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
@@ -264,6 +270,16 @@ class AlertEngine:
         had_lines = baseline is not None and baseline.has_lines
         if had_lines and _is_connected(state) and state.are_inventories_known and not state.has_lines:
             yield NO_JOBS
+
+    def _may_raise(self, state: ClusterState, problem: Problem) -> bool:
+        if self.is_sender(state, problem):
+            return True
+        if not state.older_features or not raises_for_older_sender(
+            state, problem, self._sender_order(state, problem)
+        ):
+            return False
+        alert = self._find(problem)  # rewriting an open alert could undo the sender's delivery
+        return alert is None or alert.resolution is not None
 
     def _reserve_room(self, problem: Problem, open_alerts: Counter[str]) -> bool:
         """Count a problem's alert as open, and return whether its kind stays within `max_alerts`."""

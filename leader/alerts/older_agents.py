@@ -6,7 +6,7 @@ feature for that table. Later agents publish the kinds that they detect, and lea
 They share the table `AlertTable.CURRENT`, and a new kind needs nothing here.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from leader.alerts.job_alerts import AlertLookup
@@ -35,6 +35,16 @@ def may_join_recoveries(state: ClusterState) -> bool:
     return all(
         reads_table(state, node, AlertTable.V4) for node in state.older_features if node in state.alive
     )
+
+
+def raises_for_older_sender(state: ClusterState, problem: Problem, senders: Sequence[str]) -> bool:
+    """Return whether this node must raise an alert, although an older one comes first among the `senders`.
+
+    An agent of 0.5 does not detect paused or unhealthy spares. But it sends such an alert once it is stored,
+    and resolves it only when a spare is back.
+    """
+    current = [node for node in senders if node not in state.older_features]
+    return problem.variant == ProblemVariant.RUNNING_SPARES and current[:1] == [state.view.node]
 
 
 def is_of_service(problem: Problem) -> bool:

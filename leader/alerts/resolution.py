@@ -30,7 +30,7 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     if problem.kind == ProblemKind.SCAN_INCOMPLETE:
         return find_scan_resolution(state, problem.node)
     if problem.kind == ProblemKind.NO_SPARE:
-        return find_spare_leader_resolution(state, problem.election)
+        return find_spare_leader_resolution(state, problem)
     if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
         return AlertResolution.RECOVERED
     if not any(problem.election in node.roles for node in state.view.nodes):

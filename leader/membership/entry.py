@@ -103,6 +103,8 @@ HOSTS_SERVER = "hosts-server"
 """Marks a node on whose machine a Redis server of the quorum runs."""
 SYNC_FAILING = "sync-failing"
 """Marks a node that keeps failing to sync the shared records, although its heartbeats work."""
+PAUSED_INDEFINITELY = "paused-indefinitely"
+"""Marks a node whose pause does not end by itself. An older agent does not tell."""
 REJECTED_PREFIX = "rejected:"
 """Marks the item that gives the `LeaseClaimBlockReason` of a node which may not claim."""
 FAILED_PREFIX = "failed:"
@@ -121,6 +123,7 @@ def published_features(  # noqa: PLR0913 - keyword arguments
     is_config_refused: bool = False,
     hosts_server: bool = False,
     is_sync_failing: bool = False,
+    is_paused_indefinitely: bool = False,
 ) -> tuple[str, ...]:
     """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
     # Without NOTIFICATIONS, older nodes also choose another sender.
@@ -133,6 +136,7 @@ def published_features(  # noqa: PLR0913 - keyword arguments
         CONFIG_REFUSED: is_config_refused,
         HOSTS_SERVER: hosts_server,
         SYNC_FAILING: is_sync_failing,
+        PAUSED_INDEFINITELY: is_paused_indefinitely,
     }
     conditions += (mark for mark, applies in marks.items() if applies)
     return *FEATURES, SAFEGUARDS, *notifies, *conditions

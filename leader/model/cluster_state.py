@@ -62,6 +62,7 @@ class NodeConditions(NamedTuple):
     """Whether a Redis server of the quorum runs on its machine."""
     is_sync_failing: bool = False
     """Whether it keeps failing to sync the shared records, although its heartbeats work."""
+    is_paused_indefinitely: bool = False
 
 
 class ScanHistory(NamedTuple):
@@ -184,6 +185,11 @@ class ClusterState:
         return sorted(
             node for node, ms_ago in silent.items() if abs(ms_ago - server.answered_ms_ago) < SHUTDOWN_MS
         )
+
+    def may_return(self, node: str) -> bool:
+        """Return whether a node that is not alive is expected back."""
+        # A node also deregisters for a restart, a reboot or a reload with new quorum settings.
+        return node in self.inventories or node in self.recently_seen
 
     def conditions_of(self, node: str) -> NodeConditions:
         """Return a node's conditions; those of a healthy node if they are unknown."""

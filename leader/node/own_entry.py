@@ -27,6 +27,7 @@ from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
 from leader.model.services import ServiceReport
 from leader.node.health_checker import HealthChecker
+from leader.node.pause import NodePause
 from leader.node.successor_waiter import SuccessorWaiter
 from leader.problems.kinds import ALERTED_KINDS
 from leader.records.store import SharedRecordStore
@@ -91,6 +92,7 @@ class NodeRegistryEntryBuilder:
     features: PublishedFeatureState
     records: SharedRecordStore
     is_draining: Callable[[], bool]
+    current_pause: Callable[[], NodePause | None]
     _started_ms: int = field(default_factory=clock.wall_ms)
     _last_entry: NodeRegistryEntry | None = None
     _text: str = ""
@@ -110,7 +112,7 @@ class NodeRegistryEntryBuilder:
     def _build(self, now: Instant) -> NodeRegistryEntry:
         responding = responding_workers(self.workers, now)
         untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
-        forbidden = self.eligibility.reasons
+        forbidden, pause = self.eligibility.reasons, self.current_pause()
         is_sync_failing = bool(self.records.sync_problem)
         # A node that has never read the alerts raises none, so the others must choose another sender.
         can_send = self.records.has_synced or not is_sync_failing
@@ -153,6 +155,7 @@ class NodeRegistryEntryBuilder:
                 is_config_refused=self.features.is_config_refused,
                 hosts_server=self.features.hosts_server,
                 is_sync_failing=is_sync_failing,
+                is_paused_indefinitely=pause is not None and pause.until_ms is None,
             ),
         )
 

@@ -46,6 +46,9 @@ class ProblemVariant(StrEnum):
     SYNC_FAILING = "sync-failing"
     TIME_ZONES = "time-zones"
     SETTINGS = "settings"
+    UNABLE_CANDIDATES = "unable-candidates"
+    RUNNING_SPARES = "running-spares"
+    """The spare nodes are paused or unhealthy, but no stopped agent is a fault."""
     ALL_SERVICES = "all-services"
     """One alert for all services of an election, as in release 0.5."""
 
@@ -146,7 +149,9 @@ class ProblemKind(StrEnum):
         alarm="no {job} can start: no node leads",
         recovery="{jobs} run again",
         removal="no node takes part in the election {election} any more",
-    )
+    ), {
+        ProblemVariant.UNABLE_CANDIDATES: {"alarm": "no {job} can start: {cause}"},
+    }
     LEADER_NOT_READY = "leader-not-ready", _OUTAGE._replace(
         is_listed_at_once=False, command=DOCTOR,
         alarm="{jobs} have stopped: {fault}",

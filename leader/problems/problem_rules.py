@@ -6,7 +6,7 @@ They are stateless: `alerts/engine.py` measures how long a problem has lasted.
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict
 
-from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
+from leader.base.snapshot import ClusterStatusView, ElectionView, JobView, StallOrClockJumpView
 from leader.base.steps import Steps, run_at_once
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, NodeConditions
@@ -19,6 +19,7 @@ from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
 from leader.problems.model import Problem, ProblemReport, list_names, names_are
 from leader.problems.node_problems import node_problems
 from leader.problems.service_problems import service_problems
+from leader.problems.spare_leader import unable_candidates
 
 
 def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None) -> list[Problem]:
@@ -97,15 +98,29 @@ def _leadership(state: ClusterState, of_jobs: Iterable[Problem]) -> Iterator[Pro
         groups = ("this node saw no start of", list(state.unconfirmed_misses)), ("missed or failing", jobs)
         detail = "; ".join(f"{label}: {list_names(names)}" for label, names in groups if names)
         yield Problem(ProblemKind.NO_MAJORITY, view.verdict, node=view.node, detail=detail)
-    for entry in view.elections:
-        if not entry.leader:
-            name, unknown = entry.election, entry.unknown
-            text = f"who leads {name} is unknown" if unknown else f"nobody leads {name}"
-            yield Problem(ProblemKind.NO_LEADER, text, election=name, cause=unknown)
+    yield from (_missing_leader(state, entry) for entry in view.elections if not entry.leader)
     for fault in state.cron_faults:
         if fault.blocker is not None:
             text, blocker = fault.state.describe(fault.node, fault.election), fault.describe_blocker()
             yield Problem(ProblemKind.LEADER_NOT_READY, text, election=fault.election, advice=blocker)
+
+
+def _missing_leader(state: ClusterState, entry: ElectionView) -> Problem:
+    name = entry.election
+    if entry.unknown:
+        return Problem(
+            ProblemKind.NO_LEADER, f"who leads {name} is unknown", cause=entry.unknown, election=name
+        )
+    unable = unable_candidates(state, name)
+    return Problem(
+        ProblemKind.NO_LEADER,
+        f"nobody leads {name}",
+        cause=unable.describe(),
+        advice=unable.advise(),
+        election=name,
+        nodes=unable.names,
+        variant=ProblemVariant.UNABLE_CANDIDATES if unable.names else "",
+    )
 
 
 def _servers(state: ClusterState) -> Iterator[Problem]:

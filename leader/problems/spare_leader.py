@@ -1,14 +1,17 @@
-"""The problem of an election whose other candidates have stopped.
+"""The problem of an election whose other candidates have stopped, are paused or are unhealthy.
 
 A group that uses separate Redis servers may be scaled in to one node. But machines that host the servers are
-meant to stay, so there it is a fault.
+meant to stay, so there a stopped agent is a fault. A pause with an end is planned work, and no fault.
 """
 
 from collections.abc import Iterator
+from itertools import compress
+from typing import NamedTuple
 
+from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
 from leader.model.cluster_state import ClusterState
-from leader.problems.kinds import ProblemKind
-from leader.problems.model import AlertResolution, Problem, list_names
+from leader.problems.kinds import DOCTOR, ProblemKind, ProblemVariant
+from leader.problems.model import AlertResolution, Problem, list_names, names_are
 
 STOPPED_AGENT_REMEDY = (
     "run there: systemctl start leader (for a node that is gone for good: leader forget NODE)"
@@ -25,32 +28,89 @@ def missing_candidates(state: ClusterState, election: str) -> list[str]:
 
 def last_server_host(state: ClusterState, election: str) -> str:
     """Return the only node that can lead an election if it hosts a Redis server, or else ""."""
-    able = [node for node in _live_candidates(state, election) if state.conditions_of(node).contends]
+    able = _able_candidates(state, election)
     return able[0] if len(able) == 1 and state.conditions_of(able[0]).hosts_server else ""
 
 
-def _live_candidates(state: ClusterState, election: str) -> list[str]:
+def _live_candidates(state: ClusterState, election: str) -> list[NodeView]:
+    return [node for node in state.view.nodes if node.name in state.alive and node.priority.get(election)]
+
+
+def _able_candidates(state: ClusterState, election: str) -> list[str]:
     return [
-        node.name for node in state.view.nodes if node.name in state.alive and node.priority.get(election)
+        node.name for node in _live_candidates(state, election) if state.conditions_of(node.name).contends
     ]
+
+
+class UnableCandidates(NamedTuple):
+    """The candidates that cannot lead an election, by the reason."""
+
+    paused: list[str]
+    unhealthy: list[str]
+    stopped: list[str]
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of all of them."""
+        return *self.paused, *self.unhealthy, *self.stopped
+
+    def describe(self) -> str:
+        """Name them, as in "b is paused, and the agent has stopped on c"."""
+        causes = (
+            f"{names_are(self.paused)} paused",
+            f"{names_are(self.unhealthy)} unhealthy",
+            f"the agent has stopped on {list_names(self.stopped)}",
+        )
+        return ", and ".join(compress(causes, self))
+
+    def advise(self) -> str:
+        """Say how to let the first of them lead, since one is enough."""
+        if self.paused:
+            return f"run on {self.paused[0]}: leader resume"
+        if self.unhealthy:
+            return f"run on {self.unhealthy[0]}: {DOCTOR}"
+        return STOPPED_AGENT_REMEDY if self.stopped else ""
+
+
+def unable_candidates(state: ClusterState, election: str) -> UnableCandidates:
+    """Return the candidates that are known to be unable to lead."""
+    if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
+        return UnableCandidates([], [], [])
+    live = _live_candidates(state, election)
+    unhealthy = [
+        node.name for node in live if not (node.fit or node.paused or node.reason == FIRST_CHECK_PENDING)
+    ]
+    return UnableCandidates(
+        [node.name for node in live if node.paused], unhealthy, missing_candidates(state, election)
+    )
 
 
 def spare_leader_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield a problem for each election that has lost its spare leaders."""
-    if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
-        return
     problems = (_find_problem(state, election) for election in sorted(state.known_candidates))
     yield from filter(None, problems)
 
 
 def _find_problem(state: ClusterState, election: str) -> Problem | None:
-    missing = missing_candidates(state, election)
-    last = last_server_host(state, election) if missing else ""
-    if not last or _is_machine_down(state, missing):
+    able = _able_candidates(state, election)
+    if len(able) != 1:
         return None
-    cause = f"the agent has stopped on {list_names(missing)}"
-    fault = f"no node can take over {election} from {last}"
-    return Problem(ProblemKind.NO_SPARE, fault, cause=cause, advice=STOPPED_AGENT_REMEDY, election=election)
+    unable = unable_candidates(state, election)
+    if not state.conditions_of(able[0]).hosts_server:
+        unable = unable._replace(stopped=[])
+    has_endless_pause = any(state.conditions_of(node).is_paused_indefinitely for node in unable.paused)
+    has_stopped_agent = bool(unable.stopped) and not _is_machine_down(state, unable.stopped)
+    if not (has_endless_pause or unable.unhealthy or has_stopped_agent):
+        return None
+    return Problem(
+        ProblemKind.NO_SPARE,
+        f"no node can take over {election} from {able[0]}",
+        cause=unable.describe(),
+        advice=unable.advise(),
+        election=election,
+        nodes=unable.names,
+        variant="" if has_stopped_agent else ProblemVariant.RUNNING_SPARES,
+    )
 
 
 def _is_machine_down(state: ClusterState, missing: list[str]) -> bool:
@@ -63,13 +123,16 @@ def _is_machine_down(state: ClusterState, missing: list[str]) -> bool:
     return any(last_spare in state.nodes_lost_with(server) for server in lost_servers)
 
 
-def find_spare_leader_resolution(state: ClusterState, election: str) -> AlertResolution | None:
+def find_spare_leader_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
     """Return how an election's lack of a spare leader has ended, or None if it may not have."""
+    election = problem.election
     live = _live_candidates(state, election)
     if len(live) > 1:
-        has_spare = sum(state.conditions_of(node).contends for node in live) > 1
-        return AlertResolution.RECOVERED if has_spare else None
+        return AlertResolution.RECOVERED if len(_able_candidates(state, election)) > 1 else None
     missing = missing_candidates(state, election)
+    has_separate_servers = bool(live) and not state.conditions_of(live[0].name).hosts_server
+    if problem.variant == ProblemVariant.RUNNING_SPARES and has_separate_servers:
+        missing = list(filter(state.may_return, missing))  # a paused node has since been scaled in
     is_configured = any(election in node.roles for node in state.view.nodes)
     # The last node that has the election also deregisters for a reboot.
     may_be_rebooting = any(node in state.recently_seen for node in missing)

@@ -144,3 +144,21 @@ def test_only_the_election_that_lost_its_spare_alerts(cluster):
     cluster.wait(seconds=15)
     web2.stop_agent()
     expect_after(cluster, 10, f"{NO_SPARE} web1")
+
+
+def test_pause_of_the_last_spare_alerts_only_without_an_end(cluster):
+    """When the leader stops too, that alert names both causes."""
+    cluster.start(names=TWO_NODES)
+    leader, (spare,) = cluster.leader(), cluster.followers()
+    spare.output_of("leader pause --for 1h")
+    cluster.wait(minutes=12)
+    assert (cluster.alerts.take(), problem_kinds(leader)) == ([], [])
+    spare.output_of("leader pause")
+    expect_after(cluster, 9.8, f"{NO_SPARE} {leader}: {spare} is paused; run on {spare}: leader resume")
+    assert leader.run("leader health").result == 1
+    leader.stop_agent()
+    cluster.wait(minutes=2)
+    (sent,) = cluster.alerts.expect("nobody leads default")
+    assert sent.summary.endswith(
+        f"no job can start: {spare} is paused, and the agent has stopped on {leader}"
+    )

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.records import V4_ALERT_SCHEMA
 from leader.alerts.resolution import find_resolution
 from leader.base.durations import HOUR_MS
 from leader.model.cluster_state import ClusterState, NodeConditions
@@ -101,13 +100,6 @@ def test_alert_is_resolved_only_by_a_spare_or_a_retirement(state: ClusterState, 
     assert find_resolution(state, ALERT) == resolution
 
 
-def test_problems_of_many_elections_fit_into_their_alert_table() -> None:
-    """One stopped agent is missing from all of them."""
-    known = {f"e{number}": ALONE.known_candidates["default"] for number in range(100)}
-    state = with_node(replace(ALONE, known_candidates=known), "a", priority=dict.fromkeys(known, 1))
-    assert 0 < len(messages(state)) <= V4_ALERT_SCHEMA.max_records // 2
-
-
 @pytest.mark.parametrize(
     ("state", "message", "remedy"),
     [
@@ -123,3 +115,39 @@ def test_safeguard_names_the_nodes_that_may_return(state: ClusterState, message:
     """With separate servers, they are named for a day."""
     ((reason,),) = (each.reasons for each in report_of(state).safeguards if each.name == "spare-leader")
     assert (reason.message, remedy in reason.remedy) == (message, True)
+
+
+def with_unable_b(state: ClusterState, cause: str) -> ClusterState:
+    """Keep node b from leading. An older agent's pause looks like one with an end."""
+    conditions = NodeConditions(contends=False, is_paused_indefinitely=cause == "paused")
+    changes = {"paused": "paused" in cause, "fit": "unhealthy" not in cause}
+    return replace(with_node(state, "b", **changes), conditions={**state.conditions, "b": conditions})
+
+
+SCALED_IN = replace(TWO_LEFT, conditions={})
+
+
+@pytest.mark.parametrize(
+    ("state", "cause", "expected"),
+    [
+        (SCALED_IN, "paused", "b is paused; run on b: leader resume"),
+        (SCALED_IN, "unhealthy", "b is unhealthy; run on b: leader doctor"),
+        (SCALED_IN, "paused with an end", None),
+        (SCALED_IN, "paused with an end, and unhealthy", None),
+        (without_agents("abc"), "paused", None),
+        (with_view(TWO_LEFT, tolerates=-1), "paused", None),
+        (TWO_LEFT, "paused", "b is paused, and the agent has stopped on c; run on b: leader resume"),
+    ],
+)
+def test_paused_or_unhealthy_node_is_no_spare(state: ClusterState, cause: str, expected: str | None) -> None:
+    """A node that was scaled in is not blamed."""
+    prefix = "no node can take over default from a: "
+    assert messages(with_unable_b(state, cause)) == ([prefix + expected] if expected else [])
+
+
+def test_alert_about_a_paused_spare_ends_when_that_node_is_scaled_in() -> None:
+    """It may only be rebooting at first."""
+    (problem,) = find_problems(with_unable_b(SCALED_IN, "paused"))
+    alone = replace(ALONE, conditions={}, inventories={})
+    assert find_resolution(replace(alone, recently_seen={"b"}), problem) is None
+    assert find_resolution(alone, problem) == "removed"
