@@ -9,12 +9,13 @@ from enum import IntEnum, auto
 from string import Formatter
 from typing import NamedTuple
 
+from leader.alerts.affected_nodes import departed_nodes, vanished_jobs
 from leader.alerts.current_facts import forecast_of
 from leader.alerts.notification_policy import Notification
 from leader.model.cluster_state import ClusterState
 from leader.model.job_status import LateRunOutcome
 from leader.problems.crontab_problems import describe_crontab_consequence
-from leader.problems.kinds import ProblemKind, ProblemScope, ProblemVariant
+from leader.problems.kinds import ProblemKind, ProblemVariant
 from leader.problems.model import AlertResolution, Problem, list_names, names_are
 
 
@@ -66,8 +67,13 @@ def describe_notification(state: ClusterState, notification: Notification, *, ha
         text = problem.message if problem.is_plain else _fill(problem.properties.alarm, state, problem)
         return Clause(Urgency.JOBS_STOPPED if is_urgent else Urgency.WEAKENED, text)
     if resolution is AlertResolution.REMOVED:
-        return Clause(Urgency.RESOLVED, _describe_removal(state, problem))
-    return _describe_recovery(state, problem, had_outage=had_outage)
+        clause = Clause(Urgency.RESOLVED, _describe_removal(state, problem))
+    else:
+        clause = _describe_recovery(state, problem, had_outage=had_outage)
+    # Crontabs also agree once the last node with a job has lost it.
+    if jobs := vanished_jobs(state, problem):
+        return clause._replace(text=f"{clause.text}, but {names_are(jobs)} no longer scheduled")
+    return clause
 
 
 def describe_open_miss(state: ClusterState, problem: Problem) -> Clause:
@@ -153,8 +159,8 @@ def _describe_recovery(state: ClusterState, problem: Problem, *, had_outage: boo
 
 
 def _describe_removal(state: ClusterState, problem: Problem) -> str:
-    if problem.properties.scope is not ProblemScope.CLUSTER and problem.node not in state.alive:
-        return f"{problem.node} has left the cluster"
+    if nodes := departed_nodes(state, problem):
+        return f"{list_names(nodes)} {'has' if len(nodes) == 1 else 'have'} left the cluster"
     return _fill(problem.properties.removal, state, problem)
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from leader.alerts.affected_nodes import with_earlier_subjects
 from leader.alerts.current_facts import forecast_of, with_current_facts
 from leader.alerts.job_alerts import late_start_alerts, overtaken_failure, was_open_for
 from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MuteEntries, MutePolicy
@@ -145,7 +146,11 @@ class AlertEngine:
         self._service_keys.update(state)
         problems, awaiting = dict[tuple[str, ...], Problem](), []
         for problem in self._service_keys.apply(self._alertable_problems(state, of_jobs)):
-            problems[problem.key] = problem
+            # Two lines of one file may be broken on different nodes.
+            same = problems.get(problem.key)
+            problems[problem.key] = (
+                replace(problem, nodes=tuple(sorted({*same.nodes, *problem.nodes}))) if same else problem
+            )
             if _may_start_late(state, problem):
                 awaiting.append(problem.key)
             yield
@@ -167,7 +172,8 @@ class AlertEngine:
                 is_due = self._may_raise(state, problem) and self._is_raised(problem, uptime_ms)
                 if is_due and self._reserve_room(problem, open_alerts):
                     with _isolate(state, problem):
-                        self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
+                        age_ms = uptime_ms - self._first_seen[problem.key]
+                        self.raise_alert(self._continue_alert(state, problem), state.now_ms, age_ms)
                 yield
             self._update_baseline(state, uptime_ms)
             yield from self._for_each_alert(partial(self._withdraw_refuted_alert, state))
@@ -270,6 +276,14 @@ class AlertEngine:
         had_lines = baseline is not None and baseline.has_lines
         if had_lines and _is_connected(state) and state.are_inventories_known and not state.has_lines:
             yield NO_JOBS
+
+    def _continue_alert(self, state: ClusterState, problem: Problem) -> Problem:
+        alert = self._find(problem) if problem.nodes else None
+        return (
+            with_earlier_subjects(state, problem, alert.problem)
+            if alert and not alert.resolution
+            else problem
+        )
 
     def _may_raise(self, state: ClusterState, problem: Problem) -> bool:
         if self.is_sender(state, problem):

@@ -1,10 +1,12 @@
 """The rules that decide whether, and how, an alert's problem has ended."""
 
+from leader.alerts.affected_nodes import departed_nodes, unchecked_nodes
 from leader.model.cluster_state import ClusterState
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.runs import RunState
 from leader.problems.crontab_problems import is_hidden_by_broken_file
+from leader.problems.drift import has_uncompared_node
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemScope
 from leader.problems.model import AlertResolution, Problem
 from leader.problems.node_problems import find_scan_resolution
@@ -17,16 +19,14 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
 
     Return None if the problem may still exist, for example because the affected node is offline.
     """
-    if _may_be_hidden(state, problem):
+    if _may_be_hidden(state, problem) or unchecked_nodes(state, problem):
         return None
     if problem.job:
         return _find_job_resolution(state, problem)
     if problem.kind == ProblemKind.SERVICE_DOWN:
         return find_service_resolution(state, problem)
-    if problem.node and problem.node not in state.alive:
-        # A node also deregisters for a restart, a reboot or a reload with new quorum settings.
-        may_return = problem.node in state.inventories or problem.node in state.recently_seen
-        return None if may_return else AlertResolution.REMOVED
+    if departed_nodes(state, problem) or has_uncompared_node(state, problem):
+        return AlertResolution.REMOVED
     if problem.kind == ProblemKind.SCAN_INCOMPLETE:
         return find_scan_resolution(state, problem.node)
     if problem.kind == ProblemKind.NO_SPARE:

@@ -15,12 +15,10 @@ def drift_problems(state: ClusterState) -> Iterator[Problem]:
     """
     settings: dict[str, set[str]] = {}
     for election in (entry.election for entry in state.view.elections):
-        candidates = state.candidates(election)
-        for node in candidates:
+        for node in state.candidates(election):
             if node.status.settings_digest:
                 settings.setdefault(node.status.settings_digest, set()).add(node.node)
-        nodes = [node for node in candidates if node.is_known and node.has_lines(election)]
-        if problem := _compare_lines(nodes, election, state.now_ms):
+        if problem := _compare_lines(_comparable_nodes(state, election), election, state.now_ms):
             yield problem
     if len(settings) > 1:
         fault = f"the [jobs] settings differ between {_describe_groups(settings.values())}"
@@ -28,6 +26,17 @@ def drift_problems(state: ClusterState) -> Iterator[Problem]:
         yield Problem(
             ProblemKind.DRIFT, fault, subject=SETTINGS_SUBJECT, variant=ProblemVariant.SETTINGS, nodes=names
         )
+
+
+def has_uncompared_node(state: ClusterState, problem: Problem) -> bool:
+    """Return whether a problem is a difference of crontabs, one of whose nodes is no longer compared."""
+    if problem.kind != ProblemKind.DRIFT or not problem.election:
+        return False
+    return not {node.node for node in _comparable_nodes(state, problem.election)}.issuperset(problem.nodes)
+
+
+def _comparable_nodes(state: ClusterState, election: str) -> list[NodeCronSnapshot]:
+    return [node for node in state.candidates(election) if node.is_known and node.has_lines(election)]
 
 
 def _compare_lines(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> Problem | None:
@@ -49,7 +58,9 @@ def _compare_lines(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int
     what, variant = ("time zones", ProblemVariant.TIME_ZONES) if len(without_zones) == 1 else ("crontabs", "")
     fault = f"the {what} differ between {_describe_groups(versions.values())} for {list_names(jobs)}"
     names = tuple(node.node for node in nodes)
-    return Problem(ProblemKind.DRIFT, fault, election=election, variant=variant, nodes=names)
+    on_all_nodes = set.intersection(*({line[0] for line in version} for version in versions))
+    lacking = tuple(job for job in jobs if job not in on_all_nodes)
+    return Problem(ProblemKind.DRIFT, fault, election=election, variant=variant, nodes=names, jobs=lacking)
 
 
 def _describe_groups(groups: Iterable[Iterable[str]]) -> str:

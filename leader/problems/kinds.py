@@ -223,6 +223,7 @@ class ProblemKind(StrEnum):
         delay_minutes=DRIFT_MINUTES, is_listed_at_once=False, command="leader jobs",
         alarm="a failover would change the jobs: the crontabs differ",
         recovery="the crontabs agree again",
+        removal="the crontabs of some nodes are no longer compared",
     ), {
         ProblemVariant.TIME_ZONES: {
             "alarm": "a failover would change the jobs: the time zones differ",

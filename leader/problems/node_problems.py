@@ -95,7 +95,13 @@ def _quorum_change(state: ClusterState) -> Iterator[Problem]:
     command = " ".join(["leader quorum", *options, *(["..."] if len(others) > len(options) else [])])
     fault, advice = "a quorum change is unfinished", f"unless it is still running, continue it on {newest}"
     # Without an option, `leader quorum` only shows the state. A single node repeats its original command.
-    yield Problem(ProblemKind.QUORUM_CHANGE, fault, advice=advice, command=command if others else "")
+    yield Problem(
+        ProblemKind.QUORUM_CHANGE,
+        fault,
+        advice=advice,
+        nodes=tuple(node.name for node in nodes),
+        command=command if others else "",
+    )
 
 
 # A configuration file that will fail at the next restart.
