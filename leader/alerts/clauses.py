@@ -76,6 +76,15 @@ def describe_notification(state: ClusterState, notification: Notification, *, ha
     return clause
 
 
+def with_ending(state: ClusterState, notification: Notification) -> Notification:
+    """Add the clause about a problem's end, so that the text of a message agrees with its summary."""
+    alert = notification.alert
+    if alert.problem.job or not (alert.resolution and notification.is_final):
+        return notification
+    clause = describe_notification(state, notification, had_outage=False)
+    return notification._replace(ending=f"{clause.subject} {clause.text}" if clause.subject else clause.text)
+
+
 def describe_open_miss(state: ClusterState, problem: Problem) -> Clause:
     """Return what is left to do about a missed run, after the fault that caused it."""
     text, plural = _late_start_forecast(state, problem), ""
@@ -97,9 +106,7 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
     if resolution is None:
         # A job's message has only its outcome and its node.
         return Clause(Urgency.NEEDS_A_PERSON, fault, sentence=problem.message)
-    text, plural = JOB_ENDINGS[resolution]
-    if resolution is AlertResolution.RECOVERED and problem.kind == ProblemKind.STUCK:
-        text, plural = "is no longer stuck", "are no longer stuck"
+    text, plural = describe_job_ending(notification, resolution)
     if not notification.reports_problem:
         return Clause(Urgency.RESOLVED, text, plural=plural)
     # Nothing has made up for the run of a removed job, and this is the first message about it.
@@ -107,9 +114,16 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
         urgency = Urgency.NEEDS_A_PERSON
     else:
         urgency = Urgency.RESOLVED if notification.is_final else Urgency.HEALS_ITSELF
-    if problem.kind != ProblemKind.STUCK and resolution is AlertResolution.RECOVERED:
-        text, plural = "has succeeded since", "have succeeded since"
     return Clause(urgency, f"{fault}, and {text}", plural=f"{fault}, and {plural}")
+
+
+def describe_job_ending(notification: Notification, resolution: AlertResolution) -> tuple[str, str]:
+    """Say how a job's problem has ended, for one job and for several."""
+    if resolution is AlertResolution.RECOVERED and notification.alert.problem.kind == ProblemKind.STUCK:
+        return "is no longer stuck", "are no longer stuck"
+    if resolution is AlertResolution.RECOVERED and notification.reports_problem:
+        return "has succeeded since", "have succeeded since"
+    return JOB_ENDINGS[resolution]
 
 
 def _describe_miss(state: ClusterState, problem: Problem) -> Clause:

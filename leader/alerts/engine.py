@@ -12,6 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from leader.alerts.affected_nodes import with_earlier_subjects
+from leader.alerts.clauses import with_ending
 from leader.alerts.current_facts import forecast_of, with_current_facts
 from leader.alerts.job_alerts import late_start_alerts, overtaken_failure, was_open_for
 from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MuteEntries, MutePolicy
@@ -236,7 +237,8 @@ class AlertEngine:
             entry._replace(was_muted=entry.alert.problem.key in counted)
             for entry in (*due_notifications(own, receiver, state.now_ms), *overdue)
         ]
-        return sort_notifications((yield from with_current_facts(state, notifications, self._first_seen)))
+        notifications = yield from with_current_facts(state, notifications, self._first_seen)
+        return sort_notifications(with_ending(state, entry) for entry in notifications)
 
     def record_delivery(
         self, receiver: str, notifications: Iterable[Notification], now_ms: int

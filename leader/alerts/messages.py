@@ -4,6 +4,7 @@ from collections.abc import Container, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+from leader.alerts.clauses import describe_job_ending
 from leader.alerts.notification_policy import Notification
 from leader.base import clock
 from leader.base.durations import format_duration
@@ -20,11 +21,6 @@ MAX_SHORT_TEXT_BYTES = 1000
 """The limit of a short message. Some chat and pager services accept little more."""
 MAX_OUTAGE_RANGE_MS = 600_000
 """A wider range shows only how rarely the jobs run, since their last start bounds it."""
-JOB_RESOLUTIONS = {
-    AlertResolution.RECOVERED: "has recovered",
-    AlertResolution.CLEARED: "was cleared by an operator",
-    AlertResolution.REMOVED: "is no longer scheduled",
-}
 
 
 class AlertMessage(NamedTuple):
@@ -122,12 +118,8 @@ def _format_outcome(notification: Notification) -> str:
     if not problem.job:
         label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"
         fault = FaultText(problem.fault, problem.cause if notification.reports_problem else "")
-        return f"{label}: {reporter}{fault}{time}"
-    ending = JOB_RESOLUTIONS[resolution]
-    if resolution is AlertResolution.RECOVERED and problem.kind == ProblemKind.STUCK:
-        ending = "is no longer stuck"
-    elif resolution is AlertResolution.RECOVERED and not notification.is_final:
-        ending = "has succeeded since"  # the recovery is announced once it has lasted
+        return f"{label}: {notification.ending}; was: {reporter}{fault}{time}"
+    ending, _ = describe_job_ending(notification, resolution)
     return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
 
 

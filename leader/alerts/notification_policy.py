@@ -131,6 +131,8 @@ class Notification(NamedTuple):
     """Whether the alert ended while a mute held it, so that a message only counts it."""
     outage: Outage | None = None
     """The outage that caused the problem, if any."""
+    ending: str = ""
+    """How a problem without a job has ended, in the words of the summary."""
 
 
 def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:

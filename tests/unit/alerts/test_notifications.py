@@ -119,7 +119,10 @@ def test_resolved_message_omits_the_advice() -> None:
         == "r1 (a; b) hangs (2 of 3 servers); restart it: leader status"
     )
     resolved = replace(alert, resolution=AlertResolution.RECOVERED)
-    assert format_line(Notification(resolved, False, True)) == "resolved: r1 (a; b) hangs"
+    assert (
+        format_line(Notification(resolved, False, True, ending="it is back"))
+        == "resolved: it is back; was: r1 (a; b) hangs"
+    )
 
 
 async def test_stored_alert_reaches_its_command_only_as_data(tmp_path: Path) -> None:

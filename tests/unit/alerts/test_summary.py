@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.event_recorder import EventAlertRecorder
+from leader.alerts.messages import format_line
 from leader.alerts.notification_policy import Alert, Notification
 from leader.alerts.summary import format_summary
 from leader.base.durations import HOUR_MS
@@ -96,7 +97,7 @@ SUMMARIES = {
 
 @pytest.mark.parametrize("kind", sorted(set(ProblemKind) - NEVER_ALERTED))
 def test_summaries_of_a_problem_and_its_recovery(kind: ProblemKind) -> None:
-    """Real rules find the problem, and a repair ends it."""
+    """Real rules find the problem, and a repair ends it. The text of the recovery agrees with its summary."""
     cluster = Cluster([SYNC])
     FAULTS[kind](cluster)
     cluster.run(15)
@@ -106,6 +107,9 @@ def test_summaries_of_a_problem_and_its_recovery(kind: ProblemKind) -> None:
     assert cluster.summaries[0] == f"prod: {first}"
     recoveries = [summary for summary in cluster.summaries[1:] if summary.startswith("prod: resolved")]
     assert recoveries == ([f"prod: resolved: {recovery}"] if recovery else [])
+    if recovery:
+        text = format_line(next(entry for _, entry in cluster.messages if entry.is_final))
+        assert text.removeprefix("resolved: ").startswith(recovery.replace(" and 2 others", ""))
 
 
 @pytest.fixture
