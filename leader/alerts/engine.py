@@ -251,6 +251,11 @@ class AlertEngine:
             alert = self._find(sent.problem) or sent
             if alert.episode < sent.episode:
                 alert = sent  # it was withdrawn too late, so the receiver needs a recovery
+            elif is_final and sent.is_healed and alert.episode == sent.episode and not alert.resolution:
+                # Either the end was found only for this message, or the job has failed again meanwhile.
+                is_same_run = alert.problem.run == sent.problem.run
+                next_episode = replace(alert, episode=alert.episode + 1, is_flapping=True)
+                alert = replace(sent, deliveries=alert.deliveries) if is_same_run else next_episode
             delivery = AlertDeliveryRecord(sent.episode, sent.problem.run, is_final, now_ms)
             self._put(alert.delivered(receiver, delivery, self._receivers))
             yield

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
+from leader.problems.kinds import FAILURE_KINDS
 from leader.problems.model import AlertResolution, Problem
 from leader.problems.outages import Outage
 
@@ -66,9 +67,15 @@ class Alert:
         minutes = FLAPPING_MINUTES if is_held else RECOVERY_MINUTES
         return self.resolution is not None and has_elapsed(minutes, self.resolved_ms, now_ms)
 
+    @property
+    def is_healed(self) -> bool:
+        """Whether a message about this failed run can report its end too, although that is not due yet."""
+        return self.problem.kind in FAILURE_KINDS and self.resolution is not None and not self.is_flapping
+
     def reopened(self, problem: Problem, now_ms: int) -> "Alert":
         """Return a copy of the alert that is marked as unresolved, because its problem was detected again."""
-        if not self.is_over(now_ms):
+        was_final = any(last.is_final and last.episode == self.episode for last in self.deliveries.values())
+        if not (self.is_over(now_ms) or (self.is_healed and was_final)):
             return replace(self, problem=problem, resolution=None, resolved_ms=0)
         is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)
         return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
@@ -170,11 +177,12 @@ def _pending_notification(alert: Alert, receiver: str, now_ms: int) -> Notificat
     last, is_over = alert.deliveries.get(receiver), alert.is_over(now_ms)
     if alert.is_closed and (last is None or last.is_final):
         return None
-    if last is None or last.episode != alert.episode or (last.is_final and not is_over):
-        return Notification(alert, reports_problem=True, is_final=is_over)
+    has_ended = is_over or alert.is_healed
+    if last is None or last.episode != alert.episode or (last.is_final and not has_ended):
+        return Notification(alert, reports_problem=True, is_final=has_ended)
     if is_over:
         return None if last.is_final else Notification(alert, reports_problem=False, is_final=True)
-    if last.run != alert.problem.run and has_elapsed(REPEAT_MINUTES, last.at_ms, now_ms):
+    if not has_ended and last.run != alert.problem.run and has_elapsed(REPEAT_MINUTES, last.at_ms, now_ms):
         return Notification(alert, reports_problem=True, is_final=False)
     return None
 
