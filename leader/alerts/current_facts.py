@@ -71,7 +71,7 @@ def _with_resolution(state: ClusterState, notification: Notification) -> Notific
     alert = notification.alert
     if alert.resolution or not (resolution := find_resolution(state, alert.problem)):
         return notification
-    alert = replace(alert, resolution=resolution, resolved_ms=state.now_ms)
+    alert = alert.resolved(resolution, state.now_ms)
     # A job may only look removed, because the other nodes' crontabs have not arrived yet.
     is_final = alert.is_healed and resolution is not AlertResolution.REMOVED
     return notification._replace(alert=alert, is_final=notification.is_final or is_final)

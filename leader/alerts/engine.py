@@ -14,6 +14,7 @@ from typing import NamedTuple
 from leader.alerts.affected_nodes import with_earlier_subjects
 from leader.alerts.clauses import with_ending
 from leader.alerts.current_facts import forecast_of, with_current_facts
+from leader.alerts.held_recoveries import HeldRecoveries, is_announced_failure
 from leader.alerts.job_alerts import late_start_alerts, overtaken_failure, was_open_for
 from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MuteEntries, MutePolicy
 from leader.alerts.notification_policy import (
@@ -50,8 +51,9 @@ from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.model.cluster_state import ClusterState, DeliveryFailure
 from leader.model.job_history import JobHistory
 from leader.model.job_status import LateRunOutcome
-from leader.problems.kinds import ALERTED_KINDS, ProblemKind
+from leader.problems.kinds import ALERTED_KINDS, FAILURE_KINDS, ProblemKind
 from leader.problems.model import (
+    AlertResolution,
     Problem,
     ProblemReport,
 )
@@ -107,6 +109,7 @@ class AlertEngine:
         self._tables = tables
         self._receivers = receivers
         self._takeovers = {name: TakeoverTimer(name, command_timeout_ms) for name in receivers}
+        self._held = HeldRecoveries()
         self._service_keys = ServiceAlertKeys()
         self._first_seen: FirstSeen = {}
         self._awaits_late_start_since: FirstSeen = {}
@@ -156,6 +159,7 @@ class AlertEngine:
                 awaiting.append(problem.key)
             yield
         self._first_seen = {key: self._first_seen.get(key, uptime_ms) for key in problems}
+        self._held.update(self._first_seen.keys(), uptime_ms)
         self._awaits_late_start_since = {
             key: self._awaits_late_start_since.get(key, uptime_ms) for key in awaiting
         }
@@ -182,7 +186,7 @@ class AlertEngine:
                 yield from state.for_active_jobs(
                     partial(self._raise_overtaken_failure, state, previous, uptime_ms)
                 )
-            yield from self._for_each_alert(partial(self._resolve_alert, state))
+            yield from self._resolve_alerts(state, uptime_ms)
             yield from self._close_undetected_kinds(state, uptime_ms)
 
     def raise_alert(self, problem: Problem, now_ms: int, age_ms: int = 0) -> None:
@@ -209,6 +213,9 @@ class AlertEngine:
             is_detected = alert.problem.key in self._first_seen
             if is_finished or (alert.resolution and is_detected):
                 return
+            last = alert.deliveries.get(receiver)
+            if last and not last.is_final and self._held.may_be_held(alert):
+                return  # a reminder would say that the job fails
             effect = mutes.effect(alert, receiver, is_detected=is_detected)
             # A held alert is not waiting either, so the time under a mute causes no takeover.
             if effect is MuteEffect.HOLD:
@@ -474,13 +481,32 @@ class AlertEngine:
                     self._tables.alerts.put(key, alert.closed_silently(state.now_ms))
             yield
 
-    def _resolve_alert(self, state: ClusterState, alert: Alert) -> None:
-        if alert.resolution or alert.problem.properties.is_event or alert.problem.key in self._first_seen:
+    def _resolve_alerts(self, state: ClusterState, uptime_ms: int) -> Steps[None]:
+        recovered, failing = list[Alert](), list[Alert]()
+
+        def resolve_or_collect(alert: Alert) -> None:
+            if alert.resolution or alert.problem.properties.is_event:
+                return
+            if alert.problem.key in self._first_seen:
+                if alert.problem.kind in FAILURE_KINDS:
+                    failing.append(alert)
+            elif self.is_settled and self.is_sender(state, alert.problem):
+                with _isolate(state, alert.problem):
+                    resolution = find_resolution(state, alert.problem)
+                    if resolution is AlertResolution.RECOVERED and is_announced_failure(alert):
+                        recovered.append(alert)
+                    elif resolution:
+                        self._put(alert.resolved(resolution, state.now_ms))
+
+        yield from self._for_each_alert(resolve_or_collect)
+        if (yield from self._held.must_wait(state, recovered, failing, uptime_ms)):
             return
-        may_resolve = self.is_settled and self.is_sender(state, alert.problem)
-        with _isolate(state, alert.problem):
-            if may_resolve and (resolution := find_resolution(state, alert.problem)):
-                self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
+        for listed in recovered:
+            with _isolate(state, listed.problem):
+                # It is read again, because a delivery may have been recorded since.
+                if alert := self._find(listed.problem):
+                    self._put(alert.resolved(AlertResolution.RECOVERED, state.now_ms))
+            yield
 
 
 def alert_key(problem: Problem) -> str:

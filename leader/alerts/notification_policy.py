@@ -72,6 +72,10 @@ class Alert:
         """Whether a message about this failed run can report its end too, although that is not due yet."""
         return self.problem.kind in FAILURE_KINDS and self.resolution is not None and not self.is_flapping
 
+    def resolved(self, resolution: AlertResolution, now_ms: int) -> "Alert":
+        """Return a copy of the alert whose problem has just ended."""
+        return replace(self, resolution=resolution, resolved_ms=now_ms)
+
     def reopened(self, problem: Problem, now_ms: int) -> "Alert":
         """Return a copy of the alert that is marked as unresolved, because its problem was detected again."""
         was_final = any(last.is_final and last.episode == self.episode for last in self.deliveries.values())

@@ -1,5 +1,9 @@
 """The number of notifications about jobs that fail and recover."""
 
+import pytest
+
+from leader.base.durations import MINUTE_MS, SECOND_MS
+
 GUARD = "SHELL=/usr/bin/leader-once\n"
 
 
@@ -16,3 +20,33 @@ def test_failure_that_heals_before_its_alert_gets_one_message(cluster):
     cluster.job("rates").exit_code = 1
     cluster.wait_until("02:06:30")
     cluster.alerts.expect("rates failed")
+
+
+def staggered_schedule(number: int, period: int) -> str:
+    """Return the minutes of a job that is due at least once in the first 40 minutes of an hour."""
+    return ",".join(map(str, range(2 * number % period, 60, period)))
+
+
+@pytest.mark.parametrize("periods", [(5, 10, 15, 20, 30, 60), (60,)], ids=["mixed", "hourly"])
+def test_outage_that_fails_twenty_jobs_sends_at_most_five_recoveries(cluster, periods):
+    """Their database is down for 40 minutes. Each alarm still leaves within its batch."""
+    schedules = {f"job{n}": staggered_schedule(n, periods[n % len(periods)]) for n in range(20)}
+    lines = (f"{minutes} * * * * root LEADER_JOB={job} {job}\n" for job, minutes in schedules.items())
+    cluster.start(GUARD + "".join(lines), ["web1"])
+    for time, exit_code in (("01:59:30", 1), ("02:39:30", 0)):
+        cluster.wait_until(time)
+        for job in schedules:
+            cluster.job(job).exit_code = exit_code
+    cluster.wait_until("03:41")
+    recoveries = [sent for sent in cluster.alerts.received if "resolved" in sent.summary]
+    assert sorted(job for sent in recoveries for job in sent.jobs) == sorted(schedules)
+    assert len(recoveries) <= 5
+    for job in schedules:
+        starts = cluster.job(job).starts
+        failed_ms = next(start.at_ms for start in starts if start.exit_code)
+        succeeded_ms = next(
+            start.at_ms for start in starts if start.at_ms > failed_ms and not start.exit_code
+        )
+        alarm, *_, recovery = (sent for sent in cluster.alerts.received if job in sent.jobs)
+        assert alarm.at_ms - failed_ms < 100 * SECOND_MS
+        assert 0 < recovery.at_ms - succeeded_ms < 17 * MINUTE_MS

@@ -1,0 +1,77 @@
+"""The recoveries that wait for other jobs, so that one cause does not send a recovery for each job.
+
+After a database is repaired, each of its jobs recovers only with its next run. The obvious rule is to resolve
+each alert at once, and to delay its notification. But an older agent would take that delay for a failed
+delivery, and send the recovery itself. So the alert stays open instead, which every release understands.
+If the job fails again meanwhile, the receiver needs no new alarm either.
+"""
+
+from collections.abc import Collection, Sequence
+
+from leader.alerts.notification_policy import Alert
+from leader.base.durations import MINUTE_MS
+from leader.base.steps import Steps
+from leader.model.cluster_state import ClusterState
+from leader.problems.kinds import FAILURE_KINDS
+from leader.problems.model import Problem
+
+MAX_HOLD_MS = 15 * MINUTE_MS
+SAME_CAUSE_MINUTES = 60
+"""Jobs whose alerts began within this time have failed together. An hourly job can be that much later."""
+MAX_START_DELAY_MS = 2 * MINUTE_MS
+"""A run that was due this recently may not be in the history yet."""
+
+
+def is_announced_failure(alert: Alert) -> bool:
+    """Return whether a receiver has been told that a job fails, and the alert is not resolved."""
+    return alert.problem.kind in FAILURE_KINDS and not (alert.resolution or alert.is_unsent)
+
+
+class HeldRecoveries:
+    """Times the recoveries on every node, so that a change of sender does not extend their wait."""
+
+    def __init__(self) -> None:
+        self._deadlines: dict[tuple[str, ...], int] = {}
+        """By problem key, the uptime at which its wait ends. After a restart, no earlier recovery waits."""
+        self._detected: Collection[tuple[str, ...]] = ()
+
+    def update(self, detected: Collection[tuple[str, ...]], uptime_ms: int) -> None:
+        """Note the keys of the current problems."""
+        deadlines = self._deadlines | dict.fromkeys(self._detected, uptime_ms + MAX_HOLD_MS)
+        self._deadlines = {key: at for key, at in deadlines.items() if at > uptime_ms and key not in detected}
+        self._detected = detected
+
+    def may_be_held(self, alert: Alert) -> bool:
+        """Return whether an alert may be open only because its recovery waits."""
+        return alert.problem.key in self._deadlines and is_announced_failure(alert)
+
+    def must_wait(
+        self, state: ClusterState, recovered: Sequence[Alert], failing: Sequence[Alert], uptime_ms: int
+    ) -> Steps[bool]:
+        """Return whether the `recovered` alerts stay open. If one of them need not wait, all are resolved."""
+        left_ms = (
+            min((self._deadlines.get(alert.problem.key, 0) for alert in recovered), default=0) - uptime_ms
+        )
+        if left_ms <= 0:
+            return False
+        awaited_minutes = set()
+        for alert in failing:
+            with state.isolate_job((alert.problem.job, alert.problem.election)):
+                if _may_recover(state, alert.problem, state.now_ms + left_ms):
+                    awaited_minutes.add(alert.raised_ms // MINUTE_MS)
+            yield
+        return all(
+            any(abs(minute - awaited) <= SAME_CAUSE_MINUTES for awaited in awaited_minutes)
+            for minute in {alert.raised_ms // MINUTE_MS for alert in recovered}
+        )
+
+
+def _may_recover(state: ClusterState, problem: Problem, until_ms: int) -> bool:
+    """Return whether a failing job may run before a time. Waiting for any other would save no message."""
+    key = problem.job, problem.election
+    lines = {line for node in state.live_inventories for line in node.job_lines(*key)}
+    has_fixed_times = bool(lines) and all(line.schedule.minutes for line in lines)
+    if not has_fixed_times or (key in state.jobs and state.jobs[key].running):
+        return True
+    since_ms = max(problem.at_ms, state.now_ms - MAX_START_DELAY_MS)
+    return any(any(line.due_times(since_ms, until_ms)) for line in lines)
