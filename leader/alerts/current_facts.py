@@ -9,7 +9,7 @@ from leader.base.steps import Steps
 from leader.model.cluster_state import ClusterState
 from leader.model.job_status import LateRunForecast
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind
-from leader.problems.model import Problem
+from leader.problems.model import AlertResolution, Problem
 from leader.problems.outages import INTERRUPTED, find_outage
 
 

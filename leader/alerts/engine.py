@@ -51,7 +51,7 @@ from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.model.cluster_state import ClusterState, DeliveryFailure
 from leader.model.job_history import JobHistory
 from leader.model.job_status import LateRunOutcome
-from leader.problems.kinds import ALERTED_KINDS, FAILURE_KINDS, ProblemKind
+from leader.problems.kinds import ALERTED_KINDS, ProblemKind
 from leader.problems.model import (
     AlertResolution,
     Problem,
@@ -482,14 +482,13 @@ class AlertEngine:
             yield
 
     def _resolve_alerts(self, state: ClusterState, uptime_ms: int) -> Steps[None]:
-        recovered, failing = list[Alert](), list[Alert]()
+        recovered, ongoing = list[Alert](), list[Alert]()
 
         def resolve_or_collect(alert: Alert) -> None:
             if alert.resolution or alert.problem.properties.is_event:
                 return
             if alert.problem.key in self._first_seen:
-                if alert.problem.kind in FAILURE_KINDS:
-                    failing.append(alert)
+                ongoing.append(alert)
             elif self.is_settled and self.is_sender(state, alert.problem):
                 with _isolate(state, alert.problem):
                     resolution = find_resolution(state, alert.problem)
@@ -499,7 +498,7 @@ class AlertEngine:
                         self._put(alert.resolved(resolution, state.now_ms))
 
         yield from self._for_each_alert(resolve_or_collect)
-        if (yield from self._held.must_wait(state, recovered, failing, uptime_ms)):
+        if (yield from self._held.must_wait(state, recovered, ongoing, uptime_ms)):
             return
         for listed in recovered:
             with _isolate(state, listed.problem):

@@ -46,16 +46,19 @@ class HeldRecoveries:
         return alert.problem.key in self._deadlines and is_announced_failure(alert)
 
     def must_wait(
-        self, state: ClusterState, recovered: Sequence[Alert], failing: Sequence[Alert], uptime_ms: int
+        self, state: ClusterState, recovered: Sequence[Alert], ongoing: Sequence[Alert], uptime_ms: int
     ) -> Steps[bool]:
-        """Return whether the `recovered` alerts stay open. If one of them need not wait, all are resolved."""
+        """Return whether the `recovered` alerts stay open. If one of them need not wait, all are resolved.
+
+        `ongoing` are the alerts whose problems still exist.
+        """
         left_ms = (
             min((self._deadlines.get(alert.problem.key, 0) for alert in recovered), default=0) - uptime_ms
         )
         if left_ms <= 0:
             return False
         awaited_minutes = set()
-        for alert in failing:
+        for alert in (each for each in ongoing if each.problem.kind in FAILURE_KINDS):
             with state.isolate_job((alert.problem.job, alert.problem.election)):
                 if _may_recover(state, alert.problem, state.now_ms + left_ms):
                     awaited_minutes.add(alert.raised_ms // MINUTE_MS)

@@ -191,7 +191,7 @@ class ProblemKind(StrEnum):
     SERVICE_DOWN = "service-down", _OF_SERVICE._replace(
         delay_minutes=1,  # a hand-over may repair it
         recovery="service {subject} runs again",
-        removal="service {subject} is no longer monitored: no node has it",
+        removal="no node has service {subject} any more",
     ), _SERVICE_VARIANTS
     SERVICE_MOVED = "service-moved", _OF_SERVICE._replace(
         delay_minutes=0, is_event=True, shares_alert_with="service-down"

@@ -151,7 +151,7 @@ def test_stopped_released_agent_is_alerted_once_whichever_release_leads(mixed: M
     until(
         lambda: new.run("step-down", "jobs", "--force", "--to", "old").code == 0, "the released agent leads"
     )
-    mixed.wait_for_alert(f"resolved: {text}")
+    mixed.wait_for_alert(f"again; was: {text}")
     assert len(mixed.alerts()) == 2
 
 

@@ -66,7 +66,7 @@ def test_ignored_file_gets_one_alert_and_its_runs_are_missed(cluster, fault):
     assert problem.startswith(f"cron on web1, web2 ignores {FILE}")
     cluster.write_crontab(CRONTAB)
     cluster.wait_until("02:14:30")
-    cluster.alerts.expect(f"resolved: cron on web1, web2 ignores {FILE}", "sync has recovered")
+    cluster.alerts.expect(f"was: cron on web1, web2 ignores {FILE}", "sync has recovered")
     assert starts(cluster, "sync")[-4].startswith("02:11")
     assert not cluster.job("pay").starts
 
@@ -162,7 +162,7 @@ def test_second_shell_on_the_leader_neither_repeats_nor_misses_a_run(cluster):
     cluster.wait_until("02:11:05")
     leader.write_crontab(CRONTAB)
     cluster.wait_until("02:14:30")
-    cluster.alerts.expect("resolved: a second SHELL=")
+    cluster.alerts.expect("was: a second SHELL=")
     assert leaders(leader) == leader.name
     assert starts(cluster, "pay") == [f"02:00 {leader.name}"]
     assert len(starts(cluster, "sync")) == len(set(starts(cluster, "sync"))) == 19

@@ -14,7 +14,7 @@ def test_server_that_is_down_for_five_minutes_is_alerted_and_resolved(cluster):
     cluster.servers[2].kill()
     expect_after(cluster, 5, f"Redis server {cluster.servers[2].address[0]}")
     cluster.servers[2].start()
-    expect_after(cluster, 1, "resolved: Redis server")
+    expect_after(cluster, 1, "was: Redis server")
 
 
 def test_machine_that_was_shut_down_is_alerted_by_its_node_name(cluster):
@@ -26,7 +26,7 @@ def test_machine_that_was_shut_down_is_alerted_by_its_node_name(cluster):
     assert "no spare leader; 2 of 3 Redis servers" in alert.text
     assert alert.summary == f"test: {follower} is down; jobs continue on {cluster.leader()}"
     follower.boot()
-    (recovery,) = expect_after(cluster, 1, f"resolved: {follower} is down")
+    (recovery,) = expect_after(cluster, 1, f"was: {follower} is down")
     assert recovery.summary == f"test: resolved: {follower} is back"
 
 
@@ -37,7 +37,7 @@ def test_pause_of_all_nodes_is_alerted_after_a_minute(cluster):
         machine.output_of("leader pause")
     expect_after(cluster, 1, "nobody leads default")
     cluster.machines[0].output_of("leader resume")
-    expect_after(cluster, 1, "resolved: nobody leads")
+    expect_after(cluster, 1, "was: nobody leads")
 
 
 def test_three_of_four_nodes_alert_a_lost_majority_with_the_failing_jobs(cluster):
@@ -58,7 +58,7 @@ def test_three_of_four_nodes_alert_a_lost_majority_with_the_failing_jobs(cluster
         server.start()
     cluster.wait(minutes=3)
     *_, recovery = cluster.alerts.expect(
-        *(f"resolved: {name} reports" for name in "acd"), *(f"{job} failed" for job in jobs)
+        *(f"was: {name} reports" for name in "acd"), *(f"{job} failed" for job in jobs)
     )
     assert (recovery.summary, len(recovery.text.splitlines())) == ("test: resolved: jobs run again", 3)
 
@@ -75,7 +75,7 @@ def test_leader_without_alert_command_silences_nothing(cluster):
     expect_after(cluster, 7, "settings differ between (silent) and (web1)")
     silent.configure(cluster.settings)
     silent.reload_agent()
-    expect_after(cluster, 1, "resolved: the [jobs] settings")
+    expect_after(cluster, 1, "was: the [jobs] settings")
 
 
 def test_stopped_cron_of_a_follower_is_alerted_after_five_minutes(cluster):
@@ -88,7 +88,7 @@ def test_stopped_cron_of_a_follower_is_alerted_after_five_minutes(cluster):
     assert problem_kinds(follower) == []
     expect_after(cluster, 1, f"cron is not running on {follower}")
     follower.cron.start()
-    expect_after(cluster, 1, "resolved: cron is not running")
+    expect_after(cluster, 1, "was: cron is not running")
 
 
 def test_ignored_file_and_differing_crontabs_are_alerted_and_resolved(cluster):
@@ -102,7 +102,7 @@ def test_ignored_file_and_differing_crontabs_are_alerted_and_resolved(cluster):
     expect_after(cluster, 3, "crontabs differ between (web1) and (web2) for extra")
     web2.remove_crontab("more")
     web2.remove_crontab("ignored.cron")
-    expect_after(cluster, 1, "resolved: the crontabs differ", "resolved: on web2, cron ignores a crontab")
+    expect_after(cluster, 1, "was: the crontabs differ", "was: on web2, cron ignores a crontab")
 
 
 def test_removal_of_the_last_guarded_line_is_alerted_once(cluster):
@@ -129,7 +129,7 @@ def test_hung_cron_on_all_nodes_raises_alerts_about_the_leader_and_the_missed_ru
     (alert,) = cluster.alerts.expect(f"daily was missed while {leader} led (cron on {leader} did not start")
     assert "/etc/cron.d/jobs:1" in alert.text
     leader.cron.resume()  # it makes up for the minutes that it slept through
-    expect_after(cluster, 1, "daily has recovered", "resolved: cron on")
+    expect_after(cluster, 1, "daily has recovered", "was: cron on")
 
 
 def test_each_cron_restart_that_loses_a_run_is_alerted(cluster):

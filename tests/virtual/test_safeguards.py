@@ -39,7 +39,7 @@ def test_missing_alert_program_is_reported_before_any_alert_needs_it(cluster):
     cluster.alerts.expect("alerts cannot be delivered by web2")
     install_program(web2)
     cluster.wait(minutes=3)
-    cluster.alerts.expect("resolved: alerts cannot be delivered by web2")
+    cluster.alerts.expect("was: alerts cannot be delivered by web2")
     assert safeguard(web1, "alert-delivery")["state"] == "on"
 
 
@@ -61,7 +61,7 @@ def test_spare_with_an_edited_lease_is_shown_as_rejected_and_alerted(cluster):
     follower.stop_agent()
     follower.configure(cluster.settings)
     follower.start_agent()
-    expect_after(cluster, 1, f"resolved: {follower} cannot become leader")
+    expect_after(cluster, 1, f"was: {follower} cannot become leader")
     assert safeguard(leader, "spare-leader")["state"] == "on"
 
 
@@ -98,7 +98,7 @@ def test_scan_that_is_no_longer_complete_is_alerted_also_after_a_crash(cluster):
     expect_after(cluster, 1)
     assert problem_kinds(web1) == problem_kinds(web2) == ["scan-incomplete"]
     web1.write_crontab(RARE)
-    expect_after(cluster, 1, "resolved: the crontab scan on web1")
+    expect_after(cluster, 1, "was: the crontab scan on web1")
 
 
 def test_follower_shows_what_blocks_the_cron_failover_of_the_leader(cluster):

@@ -80,7 +80,7 @@ def test_worker_with_short_batches_gets_its_recovery(cluster):
     database_outage(cluster, seconds=180)
     cluster.alerts.expect("service worker is down")
     cluster.wait(minutes=5)
-    cluster.alerts.expect("resolved: service worker is down")
+    cluster.alerts.expect("was: service worker is down")
 
 
 # Flapping. Each story returns its number of hand-overs.

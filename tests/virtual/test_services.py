@@ -42,7 +42,7 @@ def test_service_that_is_broken_everywhere_stops_moving_and_is_reported_once(clu
     worker.broken_on = set()
     last.restart_service()
     cluster.wait(minutes=5)
-    (recovery,) = cluster.alerts.expect("resolved: service worker is down")
+    (recovery,) = cluster.alerts.expect("was: service worker is down")
     assert recovery.summary == "test: resolved: service worker runs again"
     minutes = cluster.job("sync").minutes
     assert len(minutes) == len(set(minutes)) == 12
@@ -118,8 +118,8 @@ def test_other_guarded_work_blocks_the_move_and_removal_ends_the_alert(cluster):
     for machine in cluster.followers():
         machine.stop_service()
     cluster.wait(minutes=2)
-    (sent,) = cluster.alerts.expect("no longer monitored: service worker is down")
-    assert sent.summary == "test: resolved: service worker is no longer monitored: no node has it"
+    (sent,) = cluster.alerts.expect("no longer monitored: no node has service worker")
+    assert sent.summary == "test: resolved: no node has service worker any more"
     assert cluster.daemon("batch").node == leader.name
 
 

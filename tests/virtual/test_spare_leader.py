@@ -41,7 +41,7 @@ def test_stopped_agents_are_named_at_once_and_alert_after_ten_minutes(cluster):
     expect_after(cluster, 9.8, f"{NO_SPARE} {leader}: {stopped}")
     assert health(leader).startswith(f"LEADER WARNING - {NO_SPARE}")
     second.start_agent()
-    expect_after(cluster, 1, f"resolved: {NO_SPARE} {leader}")
+    expect_after(cluster, 1, f"was: {NO_SPARE} {leader}")
     assert problem_kinds(leader) == []
 
 
@@ -60,7 +60,7 @@ def test_alert_outlasts_a_reboot_and_empty_servers_until_the_node_is_forgotten(c
     assert f"the agent has stopped on {follower}" in spare_leader_reason(leader)
     expect_after(cluster, 1)
     leader.output_of(f"leader forget {follower}")
-    expect_after(cluster, 1, f"no longer monitored: {NO_SPARE}")
+    expect_after(cluster, 1, "no longer monitored: the stopped nodes")
     assert "setup --join" in spare_leader_reason(leader)
 
 

@@ -102,7 +102,7 @@ def test_undelivered_alert_survives_history_eviction_and_clock_jump(days: int) -
     cluster.now_ms += days * DAY_MS
     cluster.boot("abc")
     cluster.is_receiver_up = True
-    assert sent(cluster, 9) == ["failed", "removed"]
+    assert sent(cluster, 9) == ["failed removed"]
 
 
 def test_only_failures_of_jobs_missing_from_crontabs_expire(cluster: AlertCluster) -> None:
@@ -169,7 +169,7 @@ def test_clock_that_was_ahead_does_not_misdate_or_hide_later_failures(cluster: A
     cluster.jobs[key] = replace(job, cleared_ms=job.next_order_ms(cluster.now_ms, cluster.now_ms))
     assert sent(cluster, 70) == ["cleared"]
     record("failed", "done")
-    assert sent(cluster, 70) == ["failed", "recovered"]
+    assert sent(cluster, 70) == ["failed recovered"]
 
 
 def test_runs_that_were_due_while_all_machines_were_off_are_missed(cluster: AlertCluster) -> None:
@@ -457,7 +457,7 @@ def test_miss_that_is_recorded_after_a_recovery_alerts_only_if_it_was_due_afterw
 def test_interrupted_run_that_was_overtaken_is_reported_after_a_minute(cluster: AlertCluster) -> None:
     """The wait for its node also counts as the time for batching."""
     freeze_run(cluster, "sync")
-    assert (sent(cluster, 1), sent(cluster, 1)) == ([], ["interrupted"])
+    assert (sent(cluster, 1), sent(cluster, 1)) == ([], ["interrupted recovered"])
 
 
 def test_unsent_alert_is_withdrawn_if_its_interrupted_run_finishes(cluster: AlertCluster) -> None:

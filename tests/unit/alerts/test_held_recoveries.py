@@ -24,7 +24,7 @@ def test_recoveries_leave_together_when_the_last_job_succeeds():
     assert sent(cluster, 5) == []
     cluster.results.clear()
     cluster.run(3)
-    assert cluster.summaries[2:] == ["prod: resolved: mail and sync have recovered"]
+    assert cluster.summaries[1:] == ["prod: resolved: mail and sync have recovered"]
 
 
 @pytest.mark.parametrize("next_leader", ["a", "b"])

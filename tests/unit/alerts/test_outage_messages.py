@@ -91,7 +91,7 @@ def test_lost_majority_gets_one_recovery_that_says_what_is_left_to_do(cluster: A
     recovery = messages(cluster, 8)[-1]
     assert cluster.summaries == [
         "prod: night missed a run and will not start late (outage of 3m); and 1 more",
-        "prod: resolved: jobs run again; sync has recovered; night still needs a run",
+        "prod: resolved: jobs run again; night still needs a run",
     ]
     assert recovery.text.count(f"(outage of 3m until {utc_iso(NIGHT_MS + 175_000)})") == 3
 
@@ -108,7 +108,7 @@ def test_recovery_waits_a_minute_for_a_node_that_reconnects_later(cluster: Alert
         *"ab"
     ]
     cluster.cut_off = ""
-    assert sum("resolved: c reports" in message.text for message in messages(cluster, 8)) == 1
+    assert sum("was: c reports" in message.text for message in messages(cluster, 8)) == 1
 
 
 def test_recovery_of_a_follower_that_was_cut_off_does_not_claim_an_outage(cluster: AlertCluster) -> None:
@@ -143,7 +143,7 @@ def test_job_that_has_succeeded_since_is_not_called_failing(cluster: AlertCluste
     cluster.run(1)
     del cluster.results["sync"]
     (message,) = messages(cluster, 1)
-    assert cluster.summaries == ["prod: night failed on a; sync failed, and has succeeded since"]
+    assert cluster.summaries == ["prod: night failed on a; resolved: sync failed, and has succeeded since"]
     assert ", and has succeeded since (" in message.text.splitlines()[1]
 
 

@@ -14,7 +14,15 @@ def published_entry(agent):
     """Return the agent's entry, as another node would read it."""
     parts = agent.driver.electors, agent.eligibility, agent.health_checker, agent.workers, agent.registry
     builder = NodeRegistryEntryBuilder(
-        agent.config, "i", {}, *parts, agent.successor_waiter, agent.features, agent.records, lambda: False
+        agent.config,
+        "i",
+        {},
+        *parts,
+        agent.successor_waiter,
+        agent.features,
+        agent.records,
+        lambda: False,
+        lambda: None,
     )
     return decode("a", builder.text())
 
