@@ -31,6 +31,7 @@ from leader.alerts.routes import AlertRoutes
 from leader.alerts.safeguard_service import register_safeguard_route
 from leader.base import clock
 from leader.base.durations import format_duration
+from leader.base.sanitize import printable
 from leader.base.scheduling import wait_for_event
 from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipStatus
 from leader.base.steps import Steps, collect
@@ -43,6 +44,7 @@ from leader.errors import Refused
 from leader.inventory.command_differences import find_command_differences
 from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route, scanned_leaders
 from leader.job_history.attempt_routes import JobAttemptRoutes
+from leader.job_history.reminders import describe_inactive_jobs
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.trend_service import register_job_trend_route
 from leader.missed_runs.routes import register_uncertain_run_routes
@@ -254,6 +256,8 @@ def _verdict(agent: Agent) -> Steps[Verdict]:
     """Return the verdict that all screens show. The status is read in the last step (rule R6)."""
     # This comes first, because the problems of the first jobs may be evaluated while it is still true.
     is_pending = agent.status.is_starting()
+    jobs = agent.job_service
+    inactive = yield from describe_inactive_jobs(jobs.history, jobs.removed_jobs, clock.wall_ms())
     report = _problems(agent, (yield from _job_problems(agent)))
     if report is None:
         features, runs = agent.features, (yield from agent.status.recent_runs())
@@ -262,7 +266,8 @@ def _verdict(agent: Agent) -> Steps[Verdict]:
             agent.status.view(), runs, incidents, clock.wall_ms(), features.failed()
         )
     mute = describe_mutes(agent.mutes.active(report.now_ms), report.now_ms)
-    return Verdict(agent.status.view(), report, is_pending, mute, agent.controller.describe_drain())
+    reminders = printable("; ".join(filter(None, (mute, *inactive))))
+    return Verdict(agent.status.view(), report, is_pending, reminders, agent.controller.describe_drain())
 
 
 def _safeguards(agent: Agent, report: SafeguardReport) -> SafeguardReport:
@@ -330,7 +335,7 @@ def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:
         scanned_leaders=leaders,
         annotations=annotations,
         is_pending=verdict.is_pending,
-        mute=verdict.mute,
+        reminders=verdict.reminders,
     )
     if job:
         notes = service.run_control.run_notes(job)

@@ -118,7 +118,8 @@ def register_verdict_route(
         report = yield from json_in_steps(verdict.report)
         # Encoding problems takes steps, and the leadership must be read after the last one (rule R6).
         status = read_status() if verdict.report.problems else verdict.view
-        notes = {"is_pending": verdict.is_pending, "mute": verdict.mute, "drain": verdict.drain}
+        # Older clients show the reminders too, under the name that they know.
+        notes = {"is_pending": verdict.is_pending, "mute": verdict.reminders, "drain": verdict.drain}
         rest = json_line({**notes, "status": status})
         return HttpResponse(200, report.removesuffix(b"}") + b", " + rest.removeprefix(b"{"))
 

@@ -1,7 +1,6 @@
 """`leader job`: read a job's output, or run, stop, disable, enable or clear it."""
 
 import json
-import re
 import time
 from dataclasses import asdict
 from typing import Annotated
@@ -17,7 +16,7 @@ from leader.cli.control import CONTROL_TIMEOUT, SocketOption, TimeoutOption, mak
 from leader.cli.job_run import describe_run, print_note, run_job
 from leader.cron.job_lines import job_line_text
 from leader.errors import Refused, UsageError
-from leader.jobs.line_name import ALPHABET, HASH_LENGTH
+from leader.jobs.line_name import looks_generated
 from leader.jobs.options import parse_duration_option
 from leader.model.gap import MAX_OUTPUT_BYTES
 from leader.model.inventory import CronGuardCommand
@@ -26,7 +25,6 @@ from leader.model.job_status import JobStatus
 job = typer.Typer(rich_markup_mode=None)
 
 STOP_POLL_S = 0.2
-GENERATED_NAME = re.compile(rf".+-[{ALPHABET}]{{{HASH_LENGTH}}}")
 
 
 def _require_name(name: str) -> str:
@@ -214,8 +212,6 @@ def _print_result(result: JobChangeResult, message: str) -> None:
 
 def _has_generated_name(status: JobStatus) -> bool:
     """Return whether a job's name looks automatically generated and is not set explicitly in its crontab."""
-    if not GENERATED_NAME.fullmatch(status.job) or any(
-        line.guard == CronGuardCommand.ONCE for line in status.lines
-    ):
+    if not looks_generated(status.job) or any(line.guard == CronGuardCommand.ONCE for line in status.lines):
         return False
     return status.disabled is None or "LEADER_JOB=" not in job_line_text(status, status.disabled.node)

@@ -40,7 +40,7 @@ from leader.tui.jobs import (
 )
 from leader.tui.status import section
 from leader.tui.table import OutputPart
-from leader.tui.verdict import MUTE_STYLE
+from leader.tui.verdict import REMINDER_STYLE
 
 
 def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
@@ -66,7 +66,7 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     warnings = list(cluster_warnings(report, problems))
     mutes = [mute for mute in annotations.mutes if not name or mute.job in ("", name)]
     if mutes:
-        warnings.append(cell(describe_mutes(mutes, annotations.now_ms), MUTE_STYLE))
+        warnings.append(cell(describe_mutes(mutes, annotations.now_ms), REMINDER_STYLE))
     commands = read_commands(report)
     parts = (
         _details(jobs, commands, notes, fetch_job_trends(agent, name)) if name else _listing(jobs, commands)

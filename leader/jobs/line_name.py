@@ -42,6 +42,12 @@ WITH_NAME = "-u"
 """The option of `env` and `sudo` that takes a name."""
 
 
+def looks_generated(name: str) -> bool:
+    """Return whether a job's name has the form that `job_name_for_line` gives it."""
+    program, _, digest = name.rpartition("-")
+    return bool(program) and len(digest) == HASH_LENGTH and not digest.strip(ALPHABET)
+
+
 def job_name_for_line(user: str, election: str, line: bytes) -> str:
     """Derive a job name: the program name plus a ten-character hash of user, election and line."""
     text = line.strip(WHITESPACE.encode())

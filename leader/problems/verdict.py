@@ -28,14 +28,14 @@ class Verdict:
 
     Attributes:
         is_pending: Whether the agent has just started, so that it may still miss problems or invent them.
-        mute: A sentence about muted alerts, or "". It does not affect the severity.
+        reminders: A line about muted alerts and inactive jobs, or "". It does not affect the severity.
         drain: The same about a drain of this node.
     """
 
     view: ClusterStatusView
     report: ProblemReport
     is_pending: bool = False
-    mute: str = ""
+    reminders: str = ""
     drain: str = ""
 
     @property

@@ -84,8 +84,8 @@ def read_problems(document: Mapping[str, Any]) -> ProblemReport:
 def read_verdict(document: Mapping[str, Any]) -> Verdict:
     """Decode the response of `/v1/verdict`; raise ValueError if it is invalid."""
     view = read_agent(document.get("status", {}))
-    mute, drain = (printable(str(document.get(key, ""))) for key in ("mute", "drain"))
-    return Verdict(view, read_problems(document), bool(document.get("is_pending")), mute, drain)
+    reminders, drain = (printable(str(document.get(key, ""))) for key in ("mute", "drain"))
+    return Verdict(view, read_problems(document), bool(document.get("is_pending")), reminders, drain)
 
 
 def read_history(document: Mapping[str, Any]) -> LeadershipHistoryView:

@@ -24,7 +24,7 @@ from leader.tui.status import (
     status_report,
 )
 from leader.tui.table import OutputPart, StyledText
-from leader.tui.verdict import MUTE_STYLE, describe_problem, verdict_lines, verdict_messages
+from leader.tui.verdict import REMINDER_STYLE, describe_problem, verdict_lines, verdict_messages
 
 MIN_JOB_ROWS, MAX_JOB_ROWS = 4, 10
 """The job table shrinks as the list of problems grows, so that the verdict does not scroll away."""
@@ -65,8 +65,8 @@ def piped_status(
     ]
     if verdict.is_pending:
         lines.append(cell(verdict.summary))
-    if verdict.mute:
-        lines.append(cell(verdict.mute, MUTE_STYLE))
+    if verdict.reminders:
+        lines.append(cell(verdict.reminders, REMINDER_STYLE))
     lines += _drain_lines(verdict)
     if safeguards is not None:
         lines += safeguard_lines(safeguards)

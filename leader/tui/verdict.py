@@ -11,7 +11,7 @@ from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
 from leader.tui.formatting import NO_MAJORITY_CONSEQUENCE, cell, format_age
 from leader.tui.table import StyledText
 
-MUTE_STYLE = "bold yellow"
+REMINDER_STYLE = "bold yellow"
 
 
 SEVERITY_COLOURS = {
@@ -54,15 +54,15 @@ def verdict_messages(
 
 
 def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[StyledText]:
-    """Yield the first lines of a command's output: the headline, the problems and any mute."""
+    """Yield the first lines of a command's output: the headline, the problems and any reminders."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
     for severity, text, command, _ in verdict_messages(verdict):
         yield StyledText(f"- {text}", SEVERITY_COLOURS[severity])
         # Only the doctor shows commands, and it has already run the checks of these two.
         if with_commands and command not in ("", "leader doctor", "leader status"):
             yield StyledText(f"      do:  {command}")
-    if verdict.mute:
-        yield cell(verdict.mute, MUTE_STYLE)
+    if verdict.reminders:
+        yield cell(verdict.reminders, REMINDER_STYLE)
 
 
 def describe_problem(problem: Problem, now_ms: int) -> str:

@@ -25,7 +25,7 @@ from leader.tui.terminal import truncate
 from leader.tui.top import rows
 from leader.tui.top.lines import ScreenLine, line_width, table_lines, wrap
 from leader.tui.top.past import build_timeline
-from leader.tui.verdict import MUTE_STYLE, VerdictMessage, verdict_messages
+from leader.tui.verdict import REMINDER_STYLE, VerdictMessage, verdict_messages
 
 BADGES = {
     NagiosCheckSeverity.OK: ("    OK    ", "bold black on green"),
@@ -124,8 +124,12 @@ def render_overview(data: DashboardOverviewData, size: tuple[int, int], selected
     spacing: list[ScreenLine] = [()] if height >= MIN_HEIGHT_FOR_SPACING else []
     spare = height - len(spacing) - sum(_requested_heights(blocks))
     share = max(1, height // HEADING_HEIGHT_DIVISOR)
-    mute = [(StyledText(truncate(data.verdict.mute, width), MUTE_STYLE),)] if data.verdict.mute else []
-    heading = [*_heading(data, width, max(share, spare - bool(data.safeguards) - len(mute))), *mute]
+    reminders = (
+        [(StyledText(truncate(data.verdict.reminders, width), REMINDER_STYLE),)]
+        if data.verdict.reminders
+        else []
+    )
+    heading = [*_heading(data, width, max(share, spare - bool(data.safeguards) - len(reminders))), *reminders]
     if data.safeguards and not data.verdict.is_pending and height >= MIN_HEIGHT_FOR_SAFEGUARDS:
         heading += _safeguards(data.safeguards, width, max(share, spare - len(heading)))
     heading += spacing
@@ -257,11 +261,11 @@ def _messages(verdict: Verdict) -> list[VerdictMessage]:
 
 
 def verdict_text(verdict: Verdict) -> Text:
-    """Return the verdict for the heading of a pane: the worst problem, and any mute."""
+    """Return the verdict for the heading of a pane: the worst problem, and any reminders."""
     worst, *others = verdict_messages(verdict, max_per_kind=1) or _messages(verdict)
     more = f"; {len(verdict.folded_problems) - 1} more" if others else ""
-    mute = (f"; {verdict.mute}", MUTE_STYLE) if verdict.mute else ""
-    return Text.assemble(BADGES[worst.severity], f" {worst.text}{more}", mute)
+    reminders = (f"; {verdict.reminders}", REMINDER_STYLE) if verdict.reminders else ""
+    return Text.assemble(BADGES[worst.severity], f" {worst.text}{more}", reminders)
 
 
 # Layout.

@@ -85,9 +85,9 @@ class WebPageData:
     trends: tuple[JobTrend, ...] = ()
     annotations: AnnotationReport = field(default_factory=AnnotationReport)
     is_pending: bool = False
-    mute: str = ""
+    reminders: str = ""
 
     @property
     def verdict(self) -> Verdict:
         """The verdict with which the page begins."""
-        return Verdict(self.view, self.problems, self.is_pending, self.mute)
+        return Verdict(self.view, self.problems, self.is_pending, self.reminders)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from leader.base.clock import utc_iso
 from leader.tui.formatting import cell
 from leader.tui.jobs import cluster_warnings
-from leader.tui.verdict import MUTE_STYLE, SEVERITY_COLOURS, verdict_sentences
+from leader.tui.verdict import REMINDER_STYLE, SEVERITY_COLOURS, verdict_sentences
 from leader.tui.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.tui.web.job_page import job_page
 from leader.tui.web.markup import Html, element, join, start_tag, styled, unbroken_words
@@ -28,7 +28,7 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
         styled("h1", cell(verdict.headline)),
         *(element("p", message) for message in messages),
         *(styled("p", warning) for warning in warnings),
-        styled("p", cell(verdict.mute, MUTE_STYLE)) if verdict.mute else "",
+        styled("p", cell(verdict.reminders, REMINDER_STYLE)) if verdict.reminders else "",
         _refresh_line(data, query),
         id="summary",
         class_=SEVERITY_COLOURS[verdict.severity],

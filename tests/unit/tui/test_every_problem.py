@@ -246,7 +246,9 @@ def screens(verdict: Verdict) -> dict[str, str]:
     top = render_overview(DashboardOverviewData(view, NO_HISTORY, (), verdict, report.now_ms), (80, 24), 1)
     top_text = "\n".join("".join(cell.text for cell in line) for line in top)
     jobs = JobStatusReport("a", report.now_ms)
-    data = WebPageData(view, NO_HISTORY, jobs, report, is_pending=verdict.is_pending, mute=verdict.mute)
+    data = WebPageData(
+        view, NO_HISTORY, jobs, report, is_pending=verdict.is_pending, reminders=verdict.reminders
+    )
     header = write_page(data, WebPageQuery()).partition("<header")[2].partition("</header>")[0]
     texts = {
         "health": evaluate_health(verdict)[1],
@@ -332,7 +334,7 @@ def test_no_screen_names_a_problem_while_the_verdict_is_pending() -> None:
 
 def test_every_screen_shows_a_mute_without_changing_its_severity() -> None:
     """A forgotten mute must be noticed."""
-    verdict = transmitted(replace(Cluster([SYNC]).verdict(), mute="alerts are muted for 2h"))
+    verdict = transmitted(replace(Cluster([SYNC]).verdict(), reminders="alerts are muted for 2h"))
     texts = [*screens(verdict).values(), render(*piped_status(verdict, (), None), width=None)]
-    assert all(verdict.mute in text for text in texts)
+    assert all(verdict.reminders in text for text in texts)
     assert set(severities(verdict).values()) == {"OK"}
