@@ -15,6 +15,7 @@ from leader.cron.crontab_file import (
     read_crontab,
 )
 from leader.cron.draft import STDIN, read_draft
+from leader.cron.file_scan import CrontabFileScanner, ignored_copies
 from leader.cron.host import local_host
 from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.cron.ownership import CRON_SPOOLS, crontab_owner, crontab_user
@@ -22,6 +23,7 @@ from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_crontab
 from leader.errors import UsageError
+from leader.model.schedule import UTC
 
 ANACRONTAB = "/etc/anacrontab"
 MAX_CPU_S, TIMEOUT_S = 60.0, 180.0
@@ -71,6 +73,20 @@ def read_file(path: str, host: CronHostEnvironment) -> CrontabFile:
 def _read(path: str, host: CronHostEnvironment) -> CrontabFile:
     name = "/" + os.path.relpath(path, host.root) if path and path != STDIN else ""
     return read_crontab(name, host) if crontab_owner(name) else read_draft(path)
+
+
+def without_ignored_copies(
+    files: Sequence[CrontabFile], elections: Collection[str], host: CronHostEnvironment
+) -> Sequence[CrontabFile]:
+    """Leave out the installed files that the agent takes for copies. Like backups, they need no repair."""
+    privileged = [file for file in files if is_privileged(file.name, host)]
+    if all(file.is_accepted(host) for file in privileged):
+        return files
+    scanner = CrontabFileScanner(host, elections, UTC, critical_problems=lambda *_: ())
+    names = [file.name for file in privileged]
+    scans = map_isolated(scanner.scan, names, max_cpu_s=MAX_CPU_S, timeout_s=TIMEOUT_S)
+    copies = ignored_copies([scan for scan in scans if not isinstance(scan, IsolatedFailure)])
+    return [file for file in files if file.name not in copies]
 
 
 def check_files(

@@ -18,7 +18,7 @@ import typer
 from leader.base.clock import wall_ms
 from leader.base.paths import choose_client_socket
 from leader.cli.app import build, format_usage_error
-from leader.cli.crontab_files import check_files, read_file, unchecked_finding
+from leader.cli.crontab_files import check_files, read_file, unchecked_finding, without_ignored_copies
 from leader.cli.host_facts import listener_credentials
 from leader.config.model import Config
 from leader.cron.clock_change import skipped_minutes
@@ -69,7 +69,8 @@ def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket
         except UsageError as error:
             remedy = "make it readable, or split it into smaller files"
             findings.append(unchecked_finding(str(error).rpartition(": ")[0], remedy))
-    return [*findings, *check_files(files, config.elections if config else (), host)]
+    elections = config.elections if config else ()
+    return [*findings, *check_files(without_ignored_copies(files, elections, host), elections, host)]
 
 
 def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvironment:

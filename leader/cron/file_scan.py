@@ -30,6 +30,7 @@ from leader.model.inventory import (
     GuardedCrontabLine,
     IncompleteScanReason,
 )
+from leader.model.runs import JobKey
 from leader.model.schedule import TimeZone
 
 CriticalProblemFinder = Callable[[ParsedCrontab, bytes], Iterable[tuple[int, str]]]
@@ -63,6 +64,10 @@ class CrontabFileScan:
     ignored_files: Sequence[CrontabIssue] = ()
     ignored_lines: Sequence[GuardedCrontabLine] = ()
     unguarded_lines: Sequence[GuardedCrontabLine] = ()
+    is_accepted: bool = True
+    """Whether cron accepts the file's name, owner and mode."""
+    contents: frozenset[JobKey | str] = frozenset()
+    """Its jobs, and the text of the lines that use leader but have no known job."""
 
 
 @immutable
@@ -101,6 +106,7 @@ class CrontabFileScanner:
         if not crontab.uses_leader or (of_other_agents and not (lines or unresolved)):
             return scan
         scan = replace(scan, findings=self._findings(crontab, file.content, of_other_agents))
+        scan = replace(scan, is_accepted=is_accepted, contents=_contents(crontab, lines))
         malformed = set(malformed_lines(crontab, file.content) if is_accepted else ())
         if is_accepted:
             errors = [
@@ -169,6 +175,20 @@ class CrontabFileScanner:
     def _changed_ms(self, file: CrontabFile) -> int:
         link = self.host.path(file.name).lstat()
         return max(link.st_ctime_ns, (file.status or link).st_ctime_ns) // MILLISECOND_NS
+
+
+def ignored_copies(scans: Collection[CrontabFileScan]) -> set[str]:
+    """Return the files that cron does not accept, but all of whose jobs it runs from other files."""
+    live = {item for scan in scans if scan.is_accepted and not scan.ignored_files for item in scan.contents}
+    return {scan.name for scan in scans if not scan.is_accepted and scan.contents and scan.contents <= live}
+
+
+def _contents(crontab: ParsedCrontab, lines: Collection[GuardedCrontabLine]) -> frozenset[JobKey | str]:
+    jobs, texts = [line for line in lines if line.may_claim], crontab.text.split("\n")
+    numbers = {line.entry.number for line in crontab.lines if line.is_guarded or line.is_launcher}
+    numbers.update(line.number for line in crontab.crontab.invalid)
+    unknown = (texts[number - 1] for number in numbers - {line.number for line in jobs})
+    return frozenset((*(line.job_key for line in jobs), *unknown))
 
 
 def _as_ignored(

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from leader.base.capacity import MAX_LINES
 from leader.cron.crontab_file import is_privileged, list_crontabs
-from leader.cron.file_scan import CriticalProblemFinder, CrontabFileScan, CrontabFileScanner
+from leader.cron.file_scan import CriticalProblemFinder, CrontabFileScan, CrontabFileScanner, ignored_copies
 from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.cron.ownership import crontab_user
 from leader.cron.parser import CronHostEnvironment
@@ -65,8 +65,10 @@ class CrontabScanner:
         names = list(list_crontabs(self._files.host, self.host.cron.spools, self._add_unreadable))
         privileged_names = [name for name in names if is_privileged(name, self.host)]
         other_names = [name for name in names if not is_privileged(name, self.host)]
+        privileged = self._scan_files(privileged_names, MAX_CPU_S, TIMEOUT_S)
+        copies = ignored_copies(privileged)
         privileged = self._fit(
-            self._scan_files(privileged_names, MAX_CPU_S, TIMEOUT_S),
+            [scan for scan in privileged if scan.name not in copies],
             lambda scans: self._inventory(scans, ()),
         )
         others = self._fit(
@@ -128,7 +130,7 @@ class CrontabScanner:
         unguarded, _ = _share_limit([scan.unguarded_lines for scan in privileged], room - len(refused))
         room -= len(refused) + len(unguarded)
         ignored, _ = _share_limit([scan.ignored_lines for scan in privileged], room)
-        # An ignored copy of a file stops no job.
+        # A job that another file has does not stop.
         scheduled = {line.job_key for line in lines if line.may_claim}
         launcher_users = {user for scan in (*privileged, *others) for user in scan.launcher_users}
         return CrontabInventory(

@@ -23,20 +23,22 @@ GUARDED = f'SHELL="{Path(sys.executable).with_name("leader-once")}"\n0 0 1 1 * r
 
 @pytest.mark.needs("root", "cron", "unshare", "mount")
 @pytest.mark.parametrize(
-    ("name", "text", "daemon", "expected"),
+    ("names", "text", "daemon", "expected"),
     [
         ("jobs", GUARDED, "", {"crontab-no-cron"}),
         ("jobs.cron", GUARDED, "cron", {"crontab-ignored-name"}),
+        ("jobs jobs.2026-01-14", GUARDED, "cron", set()),
         ("jobs", "0 0 1 1 * root cd /srv/leader\n", "", {"crontab-unguarded"}),
     ],
-    ids=["no-cron", "ignored-file", "no-guard"],
+    ids=["no-cron", "ignored-file", "dated-copy", "no-guard"],
 )
 def test_guarded_crontab_that_never_runs_is_reported(
-    tmp_path: Path, name: str, text: str, daemon: str, expected: set[str]
+    tmp_path: Path, names: str, text: str, daemon: str, expected: set[str]
 ) -> None:
     """Cron must be running and must read the file."""
-    (tmp_path / name).write_text(text)
-    (tmp_path / name).chmod(0o644)
+    for name in names.split():
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o644)
     unshare = ["unshare", "--mount", "--pid", "--kill-child", "--mount-proc"]
     process = subprocess.run(
         [*unshare, "sh", "-c", MACHINE, sys.executable, tmp_path, daemon],

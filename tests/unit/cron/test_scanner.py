@@ -281,3 +281,26 @@ def test_only_named_lines_of_permitted_users_have_a_command_digest(tree: Crontab
     *others, named = command_digests(tree, f"{lines}{SHELL}@daily root a\n@daily root LEADER_JOB=x a\n")
     assert others == [None] * 3
     assert named in range(256)
+
+
+@pytest.mark.parametrize(("name", "mode"), [(f"{JOBS}.2026-01-14", 0o644), (f"{JOBS}-20260114", 0o666)])
+@pytest.mark.parametrize(
+    ("live", "copy", "is_reported"),
+    [
+        (LINE, LINE, False),
+        (LINE, LINE.replace("*", "5", 1), False),
+        ("* * * * * root leader job catch-up\n",) * 2 + (False,),
+        (LINE, LINE + LINE.replace("report", "other"), True),
+        (LINE, LINE + LINE.replace("report", "$NAME"), True),
+        (LINE + "* * root true\n", LINE, True),
+    ],
+    ids=["same", "earlier schedule", "launcher", "further job", "unknown job", "live file is broken"],
+)
+def test_ignored_file_is_no_fault_if_its_jobs_run_from_another_file(
+    tree, name, mode, live, copy, is_reported
+):
+    """Administrators keep a dated copy before an edit."""
+    tree.write(JOBS, live)
+    tree.write(name, copy)
+    (tree.root / name.lstrip("/")).chmod(mode)
+    assert any(finding.file == name for finding in scan(tree).findings) == is_reported
