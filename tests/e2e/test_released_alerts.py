@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.daily_jobs import saved
-from tests.e2e.released import Release, install_release
+from tests.e2e.released import RELEASES_WITH_RECORDS, Release, install_release
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, hung, short_directory
 from tests.support.example_jobs import install_crontab
@@ -155,7 +155,7 @@ def test_stopped_released_agent_is_alerted_once_whichever_release_leads(mixed: M
     assert len(mixed.alerts()) == 2
 
 
-@pytest.mark.parametrize("commit", ["4214a6f6"])
+@pytest.mark.parametrize("commit", ["4214a6f6", "8675ac3c"])
 def test_ignored_file_is_alerted_once_although_the_released_node_takes_over(mixed: MixedCluster) -> None:
     """That node sees only an invalid line, under the same key."""
     line = "0 3 29 2 * root leader once pay -- true\n"
@@ -188,3 +188,50 @@ def test_lost_majority_beside_a_released_node_gets_each_recovery_once(mixed: Mix
             mixed.wait_for_alert(f"{name} reports: no majority")
     until(lambda: len(mixed.alerts("resolved: ")) == 2, "both recoveries arrive", 2 * ALERT_TIMEOUT_S)
     always(lambda: len(mixed.alerts()) == 4, "neither is repeated", BATCH_DELAY_S)
+
+
+@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+def test_open_alert_outlasts_an_upgrade_and_gets_one_recovery(mixed: MixedCluster) -> None:
+    """The upgraded agent has time to settle, to resolve the alert and to send that."""
+    node = mixed.old
+    node.start()
+    until(node.leads, "the node leads")
+    run_job(node, "pay", 3)
+    mixed.wait_for_alert("pay failed")
+    until(lambda: '"deliveries":{"' in saved(node, "records-*.log"), "the delivery is recorded")
+    node.stop()
+    node.program = mixed.new.program
+    node.start()
+    always(lambda: len(mixed.alerts()) == 1, "it is neither resolved nor repeated", 2 * BATCH_DELAY_S)
+    run_job(node, "pay")
+    mixed.wait_for_alert("pay has recovered")
+    assert len(mixed.alerts()) == 2
+
+
+@pytest.mark.parametrize("commit", ["4214a6f6", "8675ac3c"])
+def test_released_follower_sends_no_held_recovery_and_no_second_message(mixed: MixedCluster) -> None:
+    """It would take over any notification that looks overdue. `rates` heals before its alert."""
+    mixed.start(leader=mixed.new)
+    for job in ("pay", "mail", "rates"):
+        run_job(mixed.new, job, 3)
+    always(lambda: not saved(mixed.new, "records-*.log").count('"deliveries":{"'), "the alerts wait", 30)
+    run_job(mixed.new, "rates")
+    mixed.wait_for_alert("and has succeeded since")
+    run_job(mixed.new, "pay")
+    always(lambda: len(mixed.alerts()) == 3, "the recovery waits", ALERT_TIMEOUT_S)
+    run_job(mixed.new, "mail")
+    mixed.wait_for_alert("has recovered")
+    assert mixed.alerts()[3:] == ["mail has recovered", "pay has recovered"]
+
+
+@pytest.mark.parametrize("commit", ["4214a6f6", "8675ac3c"])
+def test_paused_spare_is_alerted_once_while_a_released_node_leads(mixed: MixedCluster) -> None:
+    """That node does not detect the problem."""
+    mixed.new.program = sys.executable, "-c", WITHOUT_LONG_ALERT_DELAYS
+    mixed.start(leader=mixed.old)
+    assert mixed.new.run("pause").code == 0
+    mixed.wait_for_alert("no node can take over default from old: new is paused")
+    always(lambda: len(mixed.alerts()) == 1, "it is neither resolved nor repeated", 2 * BATCH_DELAY_S)
+    assert mixed.new.run("resume").code == 0
+    mixed.wait_for_alert("resolved: ")
+    assert len(mixed.alerts()) == 2

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from leader.jobs.service_lock import UPGRADE_TIMEOUT_NS
+from tests.e2e.daily_jobs import saved
 from tests.e2e.released import RELEASES_WITH_SERVICES, Release, install_release
 from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
 from tests.support.agents import Cluster, Node, term_of
@@ -163,3 +164,31 @@ def test_service_moves_and_drains_with_an_agent_and_a_leader_run_of_different_ve
     wait_for_state(old, "running")
     assert new.run("pause", "--drain", f"--socket={old.socket}").code == 0
     assert (copies.events()[-1], copies.has_overlapped()) == ("old finishes", False)
+
+
+@pytest.mark.parametrize("release", ["8675ac3c"], indirect=True)
+def test_open_alert_of_a_service_outlasts_an_upgrade_and_a_downgrade(
+    cluster: Cluster, copies: DaemonCopies, release: Release
+) -> None:
+    """It moves to the service's own key and back, without a notification."""
+    old, new = cluster.nodes.values()
+
+    def alerts() -> list[str]:
+        return (copies.directory / "alerts").read_text().splitlines()
+
+    lead(old)
+    cluster.settle()
+    copies.allow_stop()
+    (copies.directory / "old.broken").touch()
+    copies.begin(old)
+    until(lambda: '"deliveries":{"' in saved(new, "records-*.log"), "the alert is sent", ALERT_TIMEOUT_S)
+    assert "declared-alerts/" not in saved(new, "records-*.log")
+    for program in (new.program, release.command):
+        old.kill()
+        old.program = program
+        lead(old)
+        always(lambda: len(alerts()) == 1, "it is neither resolved nor repeated", 2 * BATCH_DELAY_S)
+        assert "declared-alerts/" in saved(new, "records-*.log")
+    (copies.directory / "old.broken").unlink()
+    until(lambda: len(alerts()) > 1, "the recovery arrives", 2 * ALERT_TIMEOUT_S)
+    assert [line.startswith("resolved") for line in alerts()] == [False, True]

@@ -17,6 +17,7 @@ from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import (
     ALERT_SCHEMA,
+    ALERT_SCHEMAS,
     BASELINE_SCHEMA,
     DELIVERY_FAILURE_SCHEMA,
     NODE_ALERT_SCHEMA,
@@ -498,3 +499,14 @@ def test_setup_files_load_as_a_configuration(release: str) -> None:
         assert Path(quorum.password_file).read_text() == PASSWORD
         assert Path(quorum.tls.pinned_file).read_text() == files["server.pem"]
         assert config.jobs.keep_output == (release in RELEASES_WITH_RECORDS)
+
+
+@pytest.mark.parametrize("sample", CLUSTERS)
+def test_released_alerts_keep_their_key_table_and_record(sample: str) -> None:
+    """Under another key, an open alert would be lost, and its problem would raise a second one."""
+    stored = {record.path: json.loads(record.text) for record in redis_records(sample)}
+    alerts = [(schema, *item) for schema in ALERT_SCHEMAS for item in read_table(sample, schema).items()]
+    assert alerts
+    for schema, key, alert in alerts:
+        assert (alert.problem.properties.table, alert_key(alert.problem)) == (schema.name, key)
+        assert json.loads(json.dumps(schema.encode(alert))) == stored[f"{schema.name}/{key}"]

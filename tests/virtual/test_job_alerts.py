@@ -112,7 +112,8 @@ def test_next_leader_alerts_an_interrupted_run_and_an_unsent_failure(cluster):
     assert cluster.leader().output_of("leader jobs long").count("interrupted") == 1
     cluster.job("long").duration_s = 1
     run_job(cluster.leader(), "long")
-    expect_after(cluster, 1, "long has recovered")
+    run_job(cluster.leader(), "report")
+    expect_after(cluster, 1, "long has recovered", "report has recovered")
 
 
 def test_retried_job_is_alerted_only_after_its_last_attempt(cluster):

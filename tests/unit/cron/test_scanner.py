@@ -300,7 +300,6 @@ def test_ignored_file_is_no_fault_if_its_jobs_run_from_another_file(
     tree, name, mode, live, copy, is_reported
 ):
     """Administrators keep a dated copy before an edit."""
-    tree.write(JOBS, live)
-    tree.write(name, copy)
-    (tree.root / name.lstrip("/")).chmod(mode)
+    tree.write(live)
+    tree.write(copy, name, mode)
     assert any(finding.file == name for finding in scan(tree).findings) == is_reported
