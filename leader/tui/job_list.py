@@ -91,6 +91,15 @@ class JobStatusPresenter(NamedTuple):
         return bool(leader and lines) and not any(leader in line.nodes for line in lines)
 
     @property
+    def next_run_ms(self) -> int | None:
+        """The next time at which the leader's cron calls the job, or any node's if that is unknown."""
+        lines, leader = self.status.lines, self.scanned_leader
+        if not (leader and lines):
+            return self.status.next_run_ms
+        times = (line.next_run_ms for line in lines if leader in line.nodes)
+        return min(filter(None, times), default=None)
+
+    @property
     def last_run(self) -> JobRunSummary | None:
         """The job's newest run that was not skipped, if any.
 
@@ -181,9 +190,9 @@ class JobStatusPresenter(NamedTuple):
             return StyledText("not on leader", "bold red", piped_text="not-on-leader")
         if job.removed:  # on a terminal, the result says so
             return StyledText(EMPTY_VALUE, piped_text="removed")
-        if job.next_run_ms is None or self.is_user_refused:
+        if (next_run_ms := self.next_run_ms) is None or self.is_user_refused:
             return cell("")
-        return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
+        return StyledText(prefix + short_duration(max(SECOND_MS, next_run_ms - self.now_ms)))
 
     def elapsed_ms(self, run: JobRunSummary) -> int:
         """Return the time since a run started, or zero if clock skew puts the start in the future."""

@@ -166,8 +166,8 @@ def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
         parts.append(cell(job.describe_disable(), "bold yellow"))
     if job.is_missing_on_leader:
         parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
-    elif status.next_run_ms is not None and not (status.disabled or job.is_user_refused):
-        parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(status.next_run_ms)}"))
+    elif job.next_run_ms is not None and not (status.disabled or job.is_user_refused):
+        parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(job.next_run_ms)}"))
     if (success_ms := status.last_success_ms) is not None:
         age = format_age(max(0, job.now_ms - success_ms))
         parts.append(StyledText(f"last success {age}, at {utc_iso(success_ms)}"))

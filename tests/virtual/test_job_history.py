@@ -172,3 +172,18 @@ def test_trend_counts_more_runs_than_the_history_holds_and_survives_a_restart(cl
     assert [(day["done"], day["failed"]) for day in trend["days"]] == [(14, 1)]
     for text in (machine.terminal_output("leader jobs sync"), machine.request("/?job=sync")[1]):
         assert "15 runs, 1 failed, 0 missed" in text
+
+
+def test_next_run_follows_the_leaders_schedule(cluster):
+    """A follower's outdated line is due earlier, but starts nothing until that node leads."""
+    cluster.start("0 9 * * * root leader once report -- report\n", TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    follower.write_crontab("0 4 * * * root leader once report -- report\n")
+    cluster.wait(minutes=1)
+    for node in (leader, follower):
+        assert " 7h" in node.output_of("leader jobs")
+        assert "T09:00:00Z" in node.terminal_output("leader jobs report")
+
+    leader.output_of(f"leader step-down --to {follower}")
+    cluster.wait(seconds=10)
+    assert " 2h" in leader.output_of("leader jobs")

@@ -159,7 +159,7 @@ def job_key(job: JobStatusPresenter) -> str:
 
 def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
-    next_run_ms = None if status.disabled or job.is_missing_on_leader else status.next_run_ms
+    next_run_ms = None if status.disabled else job.next_run_ms
     return _row(
         job_key(job),
         (job.name(), status.job),
