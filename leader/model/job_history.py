@@ -211,10 +211,12 @@ class JobHistory:
         """Whether the job was listed in a crontab at the time of its latest scheduled run.
 
         This distinguishes a job that was removed from the crontabs from one that is started outside cron.
+        If the job has only run by hand, its latest manual run decides.
         """
         # Only a run's own node sets `in_crontab`.
-        scheduled = (run for run in self.runs if run.is_recorded_by_its_node and not run.is_manual)
-        return next((run.in_crontab for run in scheduled), False)
+        recorded = [run for run in self.runs if run.is_recorded_by_its_node]
+        scheduled = [run for run in recorded if not run.is_manual]
+        return next((run.in_crontab for run in scheduled or recorded), False)
 
     def is_expired(self, now_ms: int) -> bool:
         """Return whether the job has been inactive for longer than `JOB_EXPIRY_MS`."""

@@ -142,3 +142,17 @@ def test_alert_says_that_a_job_did_not_start_if_its_start_cannot_be_saved(cluste
     assert any("pay was not started on web1 because" in alert.text for alert in cluster.alerts.take())
     assert "unsaved-start" in node.output_of("leader jobs pay")
     assert not cluster.job("pay").starts
+
+
+def test_alert_of_a_line_that_only_ran_by_hand_ends_when_the_line_is_removed(cluster):
+    """A job that never had a line keeps its alert."""
+    cluster.job("pay").exit_code = 3
+    cluster.start(f"{RARE}0 12 * * * root leader once pay -- pay\n", ONE_NODE)
+    node = cluster.leader()
+    assert node.run("leader job run pay").result == 3
+    assert node.run("leader once script --manual -- pay").result == 3
+    expect_after(cluster, 1, "pay failed", "script failed")
+    cluster.write_crontab(RARE)
+    expect_after(cluster, 1, "pay is no longer scheduled")
+    assert "pay" not in health(node)
+    assert "removed" in node.output_of("leader jobs")
