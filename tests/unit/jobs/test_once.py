@@ -1,6 +1,8 @@
 """The requests of `leader once` before its command starts and after it ends."""
 
 import asyncio
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -11,7 +13,7 @@ from leader.base.snapshot import LeadershipStatus
 from leader.jobs import claimed_run, once
 from leader.jobs.options import ParsedArguments
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually
-from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.fakes import FakeSource, serving, thread
 
 
 async def test_result_is_resent_until_majority_has_recorded_it(tmp_path: Path) -> None:
@@ -70,3 +72,27 @@ async def test_once_waits_for_agent_restarted_just_after_claim(
         _, lease = allowed
         assert lease is not None
         lease.close_guard()
+
+
+WITHOUT_FORK = """
+import errno, os, sys
+from leader.jobs import once
+
+def fork():
+    raise OSError(errno.EAGAIN, "out of processes")
+
+os.fork = fork
+once.main(sys.argv[1:])
+"""
+
+
+def test_run_whose_guard_cannot_fork_is_reported_as_stopped(path) -> None:
+    """Without a report it would count as interrupted, and `--rerun-interrupted` could repeat it."""
+    source = FakeSource()
+    source.decides.set()
+    command = [sys.executable, "-c", WITHOUT_FORK, "report", "--socket", path, "--", "true"]
+    with thread(path, source):
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=WAIT_TIMEOUT_S)
+    assert "out of processes" in done.stderr
+    assert {(run.state, run.code) for run in source.ended} == {("stopped", 75)}
+    assert list(source.run_control.run_notes("report").stop_causes.values()) == ["system-error"]
