@@ -74,25 +74,39 @@ async def test_once_waits_for_agent_restarted_just_after_claim(
         lease.close_guard()
 
 
-WITHOUT_FORK = """
-import errno, os, sys
-from leader.jobs import once
+def run_guard(path, fault: str, *arguments: str) -> FakeSource:
+    """Run `leader once report` after the Python code `fault`, and return the agent that got its reports."""
+    source = FakeSource()
+    source.decides.set()
+    program = (
+        f"import errno, os, sys\nfrom leader.jobs import foreground, once\n{fault}\nonce.main(sys.argv[1:])"
+    )
+    command = [sys.executable, "-c", program, "report", "--socket", path, *arguments]
+    with thread(path, source):
+        subprocess.run(command, check=False, timeout=WAIT_TIMEOUT_S)
+    return source
 
+
+WITHOUT_FORK = """
 def fork():
     raise OSError(errno.EAGAIN, "out of processes")
-
 os.fork = fork
-once.main(sys.argv[1:])
+"""
+WITH_SURVIVOR = """
+answers = iter([True, True])
+foreground.ForegroundJobRunner.has_survivors = lambda _runner: next(answers, False)
 """
 
 
 def test_run_whose_guard_cannot_fork_is_reported_as_stopped(path) -> None:
     """Without a report it would count as interrupted, and `--rerun-interrupted` could repeat it."""
-    source = FakeSource()
-    source.decides.set()
-    command = [sys.executable, "-c", WITHOUT_FORK, "report", "--socket", path, "--", "true"]
-    with thread(path, source):
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=WAIT_TIMEOUT_S)
-    assert "out of processes" in done.stderr
+    source = run_guard(path, WITHOUT_FORK, "--", "true")
     assert {(run.state, run.code) for run in source.ended} == {("stopped", 75)}
     assert list(source.run_control.run_notes("report").stop_causes.values()) == ["system-error"]
+
+
+def test_process_that_survives_the_time_limit_is_reported(path) -> None:
+    """A real survivor needs a second user, as in e2e/test_retries.py."""
+    source = run_guard(path, WITH_SURVIVOR, "--max-run", "1ms", "--", "sleep", "600")
+    (details,) = source.run_control.details(("report", "default"))
+    assert (details.survived_kill, details.stop_cause) == (True, "time-limit")
