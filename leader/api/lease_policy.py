@@ -28,6 +28,7 @@ A stop without a time limit, as for a drain, is no event here. That work remains
 """
 
 from leader.base.durations import MILLISECOND_NS
+from leader.model.stop_causes import StopCause, StopReason
 
 
 class JobSupervisionAction:
@@ -42,12 +43,13 @@ class JobSupervisionAction:
 
 CONNECT_AFTER_DENIAL = "join after a no"
 
-REASON_HANDOVER = "this node hands its leadership over"
+REASON_HANDOVER = StopReason("this node hands its leadership over", StopCause.HANDOVER)
 REASON_DRAIN = "this node is drained"
-REASON_NOT_LEADER = "this node no longer leads"
-REASON_NEW_TERM = "this node leads with term"
-REASON_UNCONFIRMED = "it is no longer certain that this node leads"
-REASON_TIME_LIMIT = "it ran for longer than it may"
+REASON_NOT_LEADER = StopReason("this node no longer leads", StopCause.LEADERSHIP_LOST)
+REASON_UNCONFIRMED = StopReason(
+    "it is no longer certain that this node leads", StopCause.LEADERSHIP_UNCONFIRMED
+)
+REASON_TIME_LIMIT = StopReason("it ran for longer than it may", StopCause.TIME_LIMIT)
 
 NEVER_NS = 2**63
 MIN_QUERY_TIMEOUT_NS = 50 * MILLISECOND_NS
@@ -140,7 +142,7 @@ class JobStopPolicy:
         if term == self.term:
             self.until_ns = max(self.until_ns, until_ns)
         elif term:
-            self.end(f"{REASON_NEW_TERM} {term} now")
+            self.end(StopReason(f"this node leads with term {term} now", StopCause.LEADERSHIP_LOST))
         grace_ns = self.deadline_ns - self._grace_ns
         if now >= grace_ns and (self._last_query_ns >= grace_ns or now >= self.deadline_ns - self._margin_ns):
             self.end(REASON_UNCONFIRMED)

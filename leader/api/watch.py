@@ -50,7 +50,7 @@ class HeldLeadership:
     @property
     def reason(self) -> str:
         """The reason why the leadership was lost; empty until then."""
-        return self._policy.stop_reason or ""
+        return str(self._policy.stop_reason or "")
 
 
 LeadershipQuery = Callable[[str, int], Awaitable[LeadershipResponse]]

@@ -6,15 +6,7 @@
 import os
 
 from leader.api.claims import Headers, JobInvocation, RequestFields, exchange, read_head
-from leader.api.lease_policy import (
-    NEVER_NS,
-    REASON_HANDOVER,
-    REASON_NEW_TERM,
-    REASON_NOT_LEADER,
-    REASON_TIME_LIMIT,
-    REASON_UNCONFIRMED,
-    JobStopPolicy,
-)
+from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.api.run_reporting import (
     JobRunLivenessConnection,
     JobRunReportBuilder,
@@ -24,17 +16,11 @@ from leader.api.run_reporting import (
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.errors import AgentUnreachable, suppress
-from leader.jobs.foreground import (
-    REASON_SUPERVISOR_HUNG,
-    REASON_SUPERVISOR_KILLED,
-    ForegroundJobRunner,
-    JobExitStatus,
-)
+from leader.jobs.foreground import ForegroundJobRunner, JobExitStatus
 from leader.jobs.processes import ignored_signals
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS, SignalPipe
 from leader.jobs.start import job_environment, print_error
-from leader.jobs.supervisor import REASON_STOP_REQUEST, REASON_SURVIVOR
-from leader.model.stop_causes import StopCause
+from leader.model.stop_causes import StopCause, cause_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -55,18 +41,6 @@ REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
 SURVIVOR_POLL_NS = 1_000_000_000
 SERVER_ERROR = 500
-STOP_CAUSES = {
-    REASON_TIME_LIMIT: StopCause.TIME_LIMIT,
-    REASON_HANDOVER: StopCause.HANDOVER,
-    REASON_NOT_LEADER: StopCause.LEADERSHIP_LOST,
-    REASON_NEW_TERM: StopCause.LEADERSHIP_LOST,
-    REASON_UNCONFIRMED: StopCause.LEADERSHIP_UNCONFIRMED,
-    REASON_STOP_REQUEST: StopCause.STOP_REQUEST,
-    REASON_SUPERVISOR_KILLED: StopCause.SUPERVISOR_FAILED,
-    REASON_SUPERVISOR_HUNG: StopCause.SUPERVISOR_FAILED,
-    REASON_SURVIVOR: StopCause.SURVIVOR,
-}
-"""The cause to report, by the beginning of the stop reason. A term or a second reason may follow it."""
 
 
 class JobRunOptions:
@@ -193,7 +167,7 @@ class ClaimedJobRun:
             lines = "".join(f"{self._options.program}: {message}\n" for message in messages)
             self._report.output = relay.tail + lines.encode()
         if attempt.stop_reason:
-            self._report_stop(stop_cause(attempt.stop_reason))
+            self._report_stop(cause_of(attempt.stop_reason))
             return code
         report_end(self._report, "failed" if code else "done", code)
         if relay:
@@ -219,11 +193,6 @@ class ClaimedJobRun:
 
     def _print(self, message: str) -> None:
         print_error(self._options.program, message)
-
-
-def stop_cause(stop_reason: str) -> str:
-    """Return the `StopCause` for a supervisor's stop reason, or "" if there is none."""
-    return next((cause for prefix, cause in STOP_CAUSES.items() if stop_reason.startswith(prefix)), "")
 
 
 def start_relay() -> "JobOutputRelay | None":

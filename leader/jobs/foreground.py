@@ -17,6 +17,7 @@ from leader.jobs import processes
 from leader.jobs.processes import HANDLED_SIGNALS, JobCommand, open_terminal, set_foreground_group
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS, SignalPipe, remaining_ms
 from leader.jobs.supervisor import JobSupervisor
+from leader.model.stop_causes import StopCause, StopReason
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,8 +30,8 @@ if TYPE_CHECKING:
 SIGNALLED = 128
 STOPPED = 75
 """The command was stopped because leadership was lost, or never started. Source: sysexits.h, EX_TEMPFAIL."""
-REASON_SUPERVISOR_KILLED = "its supervisor was killed"
-REASON_SUPERVISOR_HUNG = "its supervisor does not respond"
+REASON_SUPERVISOR_KILLED = StopReason("its supervisor was killed", StopCause.SUPERVISOR_FAILED)
+REASON_SUPERVISOR_HUNG = StopReason("its supervisor does not respond", StopCause.SUPERVISOR_FAILED)
 FORWARDED = tuple(
     n for n in HANDLED_SIGNALS if n not in (signal.SIGCHLD, signal.SIGTTIN, signal.SIGTTOU, signal.SIGTSTP)
 )
@@ -238,8 +239,8 @@ class ForegroundJobRunner:
             case "leftovers":
                 self._left_processes = True
             case "ended":
-                status, _, stop_reason = rest.partition(" ")
-                self._result = JobExitStatus(int(status), stop_reason)
+                status, cause, message = rest.split(" ", 2)
+                self._result = JobExitStatus(int(status), StopReason(message, cause))
             case "failed":
                 self._kill_job("")
                 raise OSError(int(rest), os.strerror(int(rest)))

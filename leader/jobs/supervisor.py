@@ -14,6 +14,7 @@ from leader.errors import AgentUnreachable, UnknownElection
 from leader.jobs import processes
 from leader.jobs.processes import JobCommand, spawn
 from leader.jobs.signal_pipe import open_wakeup_pipe, remaining_ms
+from leader.model.stop_causes import StopCause, StopReason, cause_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,8 +22,10 @@ if TYPE_CHECKING:
 
     from leader.jobs.lease import JobLeadershipClient
 
-REASON_STOP_REQUEST = "an operator stopped it with `leader job stop`"
-REASON_SURVIVOR = "something that it started belongs to another user and could not be killed"
+REASON_STOP_REQUEST = StopReason("an operator stopped it with `leader job stop`", StopCause.STOP_REQUEST)
+REASON_SURVIVOR = StopReason(
+    "something that it started belongs to another user and could not be killed", StopCause.SURVIVOR
+)
 
 
 class JobSupervisor:
@@ -64,7 +67,8 @@ class JobSupervisor:
             self._lease.close_guard()  # the foreground process may be suspended
         os.set_blocking(report, True)
         status = signal.SIGKILL if self._status is None else self._status
-        self._send_report(f"ended {status} {self._policy.stop_reason or self._slow_stop_reason}")
+        reason = self._policy.stop_reason or self._slow_stop_reason
+        self._send_report(f"ended {status} {cause_of(reason)} {reason}")
         os._exit(0)
 
     def _install_signal_handlers(self) -> None:
@@ -223,5 +227,7 @@ class JobSupervisor:
         self._send_report("killed")
         if not processes.kill_all(self._pid):
             self._done = True
-            reason = f"{self._policy.stop_reason or ''}; {REASON_SURVIVOR}"
-            self._policy.stop_reason = reason.lstrip("; ")
+            if first := self._policy.stop_reason:
+                self._policy.stop_reason = StopReason(f"{first}; {REASON_SURVIVOR}", cause_of(first))
+            else:
+                self._policy.stop_reason = REASON_SURVIVOR

@@ -20,3 +20,21 @@ class StopCause:
     SYSTEM_ERROR = "system-error"
     UNSAVED_START = "unsaved-start"
     """The agent itself sets this one, for an interrupted run whose command it did not let start."""
+
+
+class StopReason(str):
+    """The message that says why a command is stopped, together with the `StopCause` to report."""
+
+    __slots__ = ("cause",)
+    cause: str
+
+    def __new__(cls, message: str, cause: str = "") -> "StopReason":  # noqa: PYI034 - typing loads slowly
+        """Attach a cause to a message."""
+        reason = super().__new__(cls, message)
+        reason.cause = cause
+        return reason
+
+
+def cause_of(reason: str) -> str:
+    """Return a stop reason's `StopCause`, or "" for a plain message, such as that of a service's stop."""
+    return reason.cause if isinstance(reason, StopReason) else ""

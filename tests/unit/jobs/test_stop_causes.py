@@ -5,8 +5,7 @@ import pytest
 from leader.api import lease_policy
 from leader.api.lease_policy import REASON_TIME_LIMIT, JobStopPolicy
 from leader.jobs import foreground, supervisor
-from leader.jobs.claimed_run import stop_cause
-from leader.model.stop_causes import StopCause
+from leader.model.stop_causes import StopCause, cause_of
 
 NAMES = vars(lease_policy) | vars(foreground) | vars(supervisor)
 REASONS = {name: text for name, text in NAMES.items() if "REASON_" in name}
@@ -16,16 +15,24 @@ del REASONS["REASON_DRAIN"]  # a drain never stops a run of `leader once`
 @pytest.mark.parametrize("name", REASONS)
 def test_each_stop_reason_has_a_cause(name: str) -> None:
     """Otherwise its alert would not say why the run was stopped."""
-    assert stop_cause(REASONS[name])
+    assert cause_of(REASONS[name])
 
 
 def test_new_term_is_reported_as_lost_leadership() -> None:
     """The reason contains the term."""
     policy = JobStopPolicy(0, lease_ns=1000, term=7)
     policy.record_response(1, term=8)
-    assert stop_cause(policy.stop_reason) == StopCause.LEADERSHIP_LOST
+    assert cause_of(policy.stop_reason) == StopCause.LEADERSHIP_LOST
 
 
-def test_surviving_process_does_not_replace_the_first_cause() -> None:
+@pytest.mark.parametrize(
+    ("first", "cause"), [(REASON_TIME_LIMIT, StopCause.TIME_LIMIT), ("", StopCause.SURVIVOR)]
+)
+def test_surviving_process_does_not_replace_the_first_cause(monkeypatch, first: str, cause: str) -> None:
     """The supervisor appends it to the reason."""
-    assert stop_cause(f"{REASON_TIME_LIMIT}; {supervisor.REASON_SURVIVOR}") == StopCause.TIME_LIMIT
+    monkeypatch.setattr(supervisor.processes, "kill_all", lambda _group: False)
+    policy = JobStopPolicy(0, lease_ns=1000)
+    policy.end(first)
+    supervisor.JobSupervisor(policy, None)._kill()
+    assert cause_of(policy.stop_reason) == cause
+    assert policy.stop_reason.endswith(supervisor.REASON_SURVIVOR)
