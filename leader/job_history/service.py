@@ -298,7 +298,7 @@ class JobManagementService:
         denial = control_denial_reason(peer, self._config.api.group)
         if denial and _user(peer) != output.user:
             raise PermissionError(f"{key[0]} ran as {output.user}, so {denial}")
-        failures = (run for run in self.history.get(key).runs if run.state in FAILURE_STATES)
+        failures = (run for run in self.history.get(key).runs if run.is_failure)
         # A missed run never started, so it has no output that could be lacking.
         is_last = all(run.ended_ms <= output.run.ended_ms for run in failures if run.state != RunState.MISSED)
         return JobOutputView(

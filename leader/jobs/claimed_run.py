@@ -16,11 +16,11 @@ from leader.api.run_reporting import (
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.errors import AgentUnreachable, suppress
-from leader.jobs.foreground import ForegroundJobRunner, JobExitStatus
+from leader.jobs.foreground import CTRL_C_EXIT_CODE, ForegroundJobRunner, JobExitStatus
 from leader.jobs.processes import ignored_signals
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS, SignalPipe
 from leader.jobs.start import job_environment, print_error
-from leader.model.stop_causes import StopCause, cause_of
+from leader.model.stop_causes import STOPPED_EXIT_CODE, StopCause, cause_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -62,6 +62,7 @@ class JobAttempt:
     ) -> None:
         self.exit_code = result.exit_code
         self.stop_reason = result.stop_reason
+        self.got_ctrl_c = result.got_ctrl_c
         self.was_killed = bool(result.stop_reason)
         """Whether all its processes had to end. A command that exits by itself may leave some running."""
         self.runner = runner
@@ -162,24 +163,31 @@ class ClaimedJobRun:
             messages.append(f"{self._call.job} is not retried: {attempt.retry_denial_reason}")
         for message in messages:
             self._print(message)
-        if relay and relay.tail is not None:
+        is_cancelled = (
+            self._call.is_manual and attempt.got_ctrl_c and attempt.exit_code and not attempt.stop_reason
+        )
+        # The output of a cancelled run would replace that of the last failure.
+        if relay and relay.tail is not None and not is_cancelled:
             # Without cron's mail, `leader job logs` is the only place that shows these messages.
             lines = "".join(f"{self._options.program}: {message}\n" for message in messages)
             self._report.output = relay.tail + lines.encode()
         if attempt.stop_reason:
             self._report_stop(cause_of(attempt.stop_reason))
             return code
-        report_end(self._report, "failed" if code else "done", code)
+        if is_cancelled:  # see `JobHistoryEntry.is_cancelled`
+            self._report_stop(StopCause.CTRL_C, CTRL_C_EXIT_CODE if code == STOPPED_EXIT_CODE else code)
+        else:
+            report_end(self._report, "failed" if code else "done", code)
         if relay:
             relay.wait_drained()
         return code
 
-    def _report_stop(self, cause: str) -> None:
+    def _report_stop(self, cause: str, code: int = STOPPED_EXIT_CODE) -> None:
         self._report.stop_cause = cause
         # A limit that was not reached can be too large for the agent, which would reject the result.
         if cause == StopCause.TIME_LIMIT:
             self._report.time_limit_ms = self._options.max_run_ms
-        report_end(self._report, "stopped", UNDECIDED)
+        report_end(self._report, "stopped", code)
 
     def _request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
         """Send the agent a request about this run. Return its response, or None if it must be repeated."""

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from leader.jobs.service_registration import ServiceRegistration
 
 SIGNALLED = 128
+CTRL_C_EXIT_CODE = SIGNALLED + signal.SIGINT
 STOPPED = 75
 """The command was stopped because leadership was lost, or never started. Source: sysexits.h, EX_TEMPFAIL."""
 REASON_SUPERVISOR_KILLED = StopReason("its supervisor was killed", StopCause.SUPERVISOR_FAILED)
@@ -44,6 +45,8 @@ class JobExitStatus:
     """Whether `leader` had to send SIGKILL to any of its processes."""
     left_processes = False
     """Whether other processes outlived the main one. It is known only for a service."""
+    got_ctrl_c = False
+    """Whether the job is known to have received SIGINT from its caller or its terminal."""
 
     def __init__(self, status: int, stop_reason: str) -> None:
         self.status = status
@@ -113,7 +116,7 @@ class ForegroundJobRunner:
         """The supervisor's pid, until it has been reaped or killed."""
         self._unrelated_children: set[int] = set()
         self._has_forwarded_stop = False
-        self._was_killed = self._left_processes = False
+        self._was_killed = self._left_processes = self._got_sigint = False
 
     def run(
         self, argv: list[str], environment: Mapping[str, str], outer_signals: SignalPipe | None = None
@@ -200,6 +203,9 @@ class ForegroundJobRunner:
                 self._kill_job(REASON_SUPERVISOR_HUNG)
         processes.reap()
         self._result.was_killed, self._result.left_processes = self._was_killed, self._left_processes
+        # If the job has the terminal, Ctrl-C bypasses this process, and shows only in the exit code.
+        died_of_ctrl_c = self._job_has_terminal and self._result.exit_code == CTRL_C_EXIT_CODE
+        self._result.got_ctrl_c = self._got_sigint or died_of_ctrl_c
         return self._result
 
     def _poll(self, poll: "select.poll", timeout_ms: int, control: int) -> list[tuple[int, int]]:
@@ -249,6 +255,7 @@ class ForegroundJobRunner:
         """Forward signals to the command, or keep them until it has started."""
         if any(number in TERMINATING_SIGNALS for number in numbers):
             self.termination_requested = True
+        self._got_sigint = self._got_sigint or signal.SIGINT in numbers
         self._pending_signals += numbers
         self._forward_pending_signals()
 

@@ -5,6 +5,7 @@ whether the cluster still allows an attempt (`leader/job_history/retry_rules.py`
 that only the guard can check. Only jobs with retries load it.
 """
 
+import _signal as signal  # type: ignore[import-not-found] # see options.py
 import os
 import select
 import stat
@@ -72,7 +73,7 @@ class RetriedJobRun(ClaimedJobRun):
             return "a forced run makes only one attempt"
         # On a terminal, Ctrl-C reaches only the command, because that has the foreground.
         is_interrupted = os.isatty(0) and failed.exit_code in KEYBOARD_EXIT_CODES
-        if failed.runner.termination_requested or is_interrupted:
+        if failed.runner.termination_requested or failed.got_ctrl_c or is_interrupted:
             return REASON_SIGNAL
         # Another attempt would get only the rest of the input, and could succeed with incomplete data.
         if not standard_input.is_repeatable:
@@ -89,7 +90,7 @@ class RetriedJobRun(ClaimedJobRun):
             outcome = "exceeded its time limit" if failed.stop_reason else f"exited with {failed.exit_code}"
             self._print(f"attempt {number - 1} {outcome}; retrying in {format_duration(delay_ms)}")
         due_ns, wake_ns = now_ns() + delay_ms * MILLISECOND_NS, 0
-        while not signals.wait_for_termination(wake_ns):
+        while not wait_for_termination(failed, signals, wake_ns):
             is_due = now_ns() >= due_ns
             if is_due and self._may_still_be_running(failed):
                 return "a process of the previous attempt is still running"
@@ -102,7 +103,7 @@ class RetriedJobRun(ClaimedJobRun):
             if reason is None and is_last_request:
                 return "the agent does not respond"
             if reason is not None and is_due:
-                return REASON_SIGNAL if signals.wait_for_termination(0) else ""
+                return REASON_SIGNAL if wait_for_termination(failed, signals, 0) else ""
             wake_ns = now_ns() + POLL_INTERVAL_NS
             if not is_due:
                 wake_ns = min(wake_ns, due_ns)
@@ -138,6 +139,13 @@ class RetriedJobRun(ClaimedJobRun):
         if "leader-stop-requested" in headers:
             return REASON_STOP_REQUEST
         return headers.get("leader-error", "the running agent is too old for retries: reload it")
+
+
+def wait_for_termination(failed: JobAttempt, signals: SignalPipe, until_ns: int) -> bool:
+    """Return whether a terminating signal arrives by `until_ns`, and note a Ctrl-C in the last attempt."""
+    number = signals.wait_for_termination(until_ns)
+    failed.got_ctrl_c = number == signal.SIGINT
+    return bool(number)
 
 
 def has_failed(attempt: JobAttempt) -> bool:

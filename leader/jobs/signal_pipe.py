@@ -59,9 +59,9 @@ class SignalPipe:
                 poll.register(each, select.POLLIN)
         return os.read(self.reading, 256) if self.reading in dict(poll.poll(remaining_ms(until_ns))) else b""
 
-    def wait_for_termination(self, until_ns: int) -> bool:
-        """Wait for a signal until `until_ns`, and return whether a terminating one has arrived."""
-        return any(number in TERMINATING_SIGNALS for number in self.wait(until_ns))
+    def wait_for_termination(self, until_ns: int) -> int:
+        """Wait for a signal until `until_ns`, and return its number if it is a terminating one, or else 0."""
+        return next((number for number in self.wait(until_ns) if number in TERMINATING_SIGNALS), 0)
 
 
 def remaining_ms(until_ns: int) -> int:

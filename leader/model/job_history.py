@@ -14,6 +14,7 @@ from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms
 from leader.model.runs import DISABLED, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
+from leader.model.stop_causes import STOPPED_EXIT_CODE
 
 SKIP_STATES = (SKIPPED, DISABLED)
 FAILURE_STATES = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
@@ -92,6 +93,21 @@ class JobHistoryEntry(NamedTuple):
     def is_manual(self) -> bool:
         """Whether an operator started the run outside of the schedule."""
         return self.nonce.startswith(MANUAL_NONCE_PREFIX)
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether an operator ended this manual run with Ctrl-C.
+
+        A new state or field would be the obvious mark, but released agents reject both. The run's details
+        have the cause, but a history must be trimmed without them, and must then keep the last real failure.
+        So the mark is the exit code: this is the only stopped run that keeps the code of its command.
+        """
+        return self.state == RunState.STOPPED and self.is_manual and self.code not in (0, STOPPED_EXIT_CODE)
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether the run failed, or was stopped, interrupted or missed. A cancelled run is no failure."""
+        return self.state in FAILURE_STATES and not self.is_cancelled
 
     @property
     def is_recorded_by_its_node(self) -> bool:
@@ -179,14 +195,15 @@ class JobHistory:
     @cached_property
     def failures(self) -> tuple[JobHistoryEntry, ...]:
         """The unsuccessful runs that no operator has dismissed, even if the job has succeeded since."""
-        failures = (run for run in self.runs if run.state in FAILURE_STATES)
+        failures = (run for run in self.runs if run.is_failure)
         return tuple(run for run in failures if run.ended_ms > self.cleared_ms or self._outlasts_stop(run))
 
     def _outlasts_stop(self, run: JobHistoryEntry) -> bool:
         """Return whether `run` is the last miss, and only the stop of an earlier run has followed it."""
         if run is not self.last_miss or self.last_clear_ms:
             return False
-        return all(other.order_ms < run.order_ms for other in self.runs if other.state == RunState.STOPPED)
+        stops = (other for other in self.runs if other.state == RunState.STOPPED and not other.is_cancelled)
+        return all(stop.order_ms < run.order_ms for stop in stops)
 
     @cached_property
     def failure(self) -> JobHistoryEntry | None:
@@ -354,7 +371,7 @@ def _trim(history: JobHistory) -> JobHistory:
     ended = sorted(
         (run for run in history.runs if run.state not in (RunState.RUNNING, *SKIP_STATES)), key=_end_order
     )
-    failures = [run for run in ended if run.state in FAILURE_STATES]
+    failures = [run for run in ended if run.is_failure]
     # However old they are, the last start enforces the gap, and the others decide about alerts.
     kept = {history.last_success, history.last_start, history.failure, *failures[-1:]}
     kept.update(history.running[:MAX_RUNNING_RUNS], skips[:MAX_STORED_RUNS], ended[-MAX_STORED_RUNS:])

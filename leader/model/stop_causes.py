@@ -4,6 +4,8 @@ This module is on the fast path, so it imports nothing.
 """
 
 MAX_STOP_CAUSE_CHARS = 24
+STOPPED_EXIT_CODE = 75
+"""The exit code of every stopped run, except after Ctrl-C."""
 
 
 class StopCause:
@@ -18,6 +20,8 @@ class StopCause:
     SUPERVISOR_FAILED = "supervisor-failed"
     SURVIVOR = "unkillable-process"
     SYSTEM_ERROR = "system-error"
+    CTRL_C = "ctrl-c"
+    """An operator has cancelled a manual run, which is no failure."""
     UNSAVED_START = "unsaved-start"
     """The agent itself sets this one, for an interrupted run whose command it did not let start."""
 

@@ -158,7 +158,10 @@ class JobStatusPresenter(NamedTuple):
         run = self.displayed_run
         if run is None:
             return StyledText("unknown" if self.is_untracked else "never run", "dim")
-        if not self.status.failure and self.status.cleared_ms and run.state in FAILURE_KINDS:
+        cleared_ms = self.status.cleared_ms
+        # A manual run that Ctrl-C has ended is no failure either, although nobody has cleared it.
+        is_cleared = cleared_ms and not (run.manual and run.started_ms > cleared_ms)
+        if not self.status.failure and is_cleared and run.state in FAILURE_KINDS:
             return StyledText("cleared")
         # Green would suggest that the earlier failure is resolved.
         if run.state == "running" and self.problem and self.problem.kind in FAILURE_KINDS:

@@ -19,9 +19,10 @@ from leader.errors import Refused
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.line_name import job_name_for_line
 from leader.model.job_status import JobStatus
+from tests.e2e import terminal as terminals
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.inventories import CrontabTree, inventory_of
-from tests.support.job_api import operate, run_job, status_of
+from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import until
 
 pytestmark = [pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(180)]
@@ -31,7 +32,10 @@ GREETING=hello
 @yearly {user} cd /usr && leader once report -c 'echo $GREETING $PWD 5\% $LEADER_STATE_DIR; cat'%one%two
 @yearly {user} env -i {bin}/leader once hidden --socket {socket} -- false >/dev/null 2>&1 || true
 @yearly {user} leader once slow --overlap skip --stop-on-loss -c 'echo started; exec sleep 60'
+@yearly {user} leader once dump -c 'trap "exit 7" INT; echo ready; while sleep 0.1; do :; done'
 SHELL={bin}/leader-once
+@yearly {user} LEADER_JOB=backup; echo ready; exec sleep 600
+@yearly {user} LEADER_JOB=upload LEADER_RETRIES=1 LEADER_RETRY_DELAY=1h; exit 3
 @yearly {user} printf '\033[2J\377'
 """
 GENERATED = job_name_for_line(current_user(), "default", rb"printf '\033[2J\377'")
@@ -95,6 +99,56 @@ def test_manual_run_respects_overlap_and_stops_on_sigterm(leader: Node, tmp_path
     os.kill(first.pid, signal.SIGTERM)
     assert first.wait(30) == 143
     until(lambda: not status_of(leader, "slow")["running"], "the job ends")
+    assert has_problem(leader, "slow")
+
+
+def press_ctrl_c(node: Node, prompt: str, *arguments: str) -> int:
+    """Run a command on a terminal, press Ctrl-C once it shows `prompt`, and return its exit code."""
+    command = ["env", "--default-signal=INT", *node.command(*arguments)]
+    with terminals.on_terminal(command, node.base_environment() | node.environment) as terminal:
+        terminal.shows(prompt)
+        terminal.press(terminals.INTERRUPT)
+        return terminal.ends()
+
+
+def has_problem(node: Node, job: str) -> bool:
+    """Return whether the agent lists a problem of the job."""
+    return any(problem["job"] == job for problem in request(node, "/v1/problems")[1]["problems"])
+
+
+@pytest.mark.parametrize(
+    ("job", "prompt", "code"), [("backup", "ready", 130), ("dump", "ready", 7), ("upload", "retrying", 3)]
+)
+def test_ctrl_c_of_manual_run_is_no_failure_and_dismisses_none(
+    leader: Node, job: str, prompt: str, code: int
+) -> None:
+    """The command dies of the signal, handles it, or is waiting for its retry."""
+    assert press_ctrl_c(leader, prompt, "job", "run", job) == code
+    assert not has_problem(leader, job)
+    assert status_of(leader, job)["recent"] == ["stopped"]
+    assert "ctrl-c" in leader.run("jobs", job).output
+
+    run_job(leader, job, 9, b"no such table")
+    assert press_ctrl_c(leader, prompt, "job", "run", job) == code
+    assert has_problem(leader, job)
+    assert status_of(leader, job)["failure"]["code"] == 9
+    logs = operate(leader, job, "logs")
+    assert (logs["text"], logs["is_last_failure"]) == ("no such table", True)
+
+
+@pytest.mark.parametrize(("job", "options"), [("by-hand", ["--manual"]), ("scheduled", [])])
+def test_ctrl_c_of_once_is_a_failure_unless_the_run_is_manual(
+    leader: Node, job: str, options: list[str]
+) -> None:
+    """Here the command has the terminal, so its guard gets no signal."""
+    assert press_ctrl_c(leader, "ready", "once", job, *options, "-c", "echo ready; exec sleep 600") == 130
+    assert has_problem(leader, job) == (not options)
+
+
+def test_manual_run_that_exits_130_without_ctrl_c_is_a_failure(leader: Node) -> None:
+    """Without a terminal, only a signal to the guard counts."""
+    assert leader.run("once", "own-code", "--manual", "-c", "exit 130").code == 130
+    assert has_problem(leader, "own-code")
 
 
 def test_disabled_job_can_be_run_manually(leader: Node) -> None:

@@ -35,5 +35,5 @@ def test_message_names_only_a_reported_cause(cause: str, time_limit_ms: int, exp
 def test_each_cause_has_a_wording_and_fits_its_length_limit() -> None:
     """The agent would reject a result with a longer cause."""
     causes = {value for name, value in vars(StopCause).items() if name.isupper()}
-    assert causes == {StopCause.TIME_LIMIT, StopCause.UNSAVED_START, *STOP_EXPLANATIONS}
+    assert causes == {StopCause.TIME_LIMIT, StopCause.UNSAVED_START, StopCause.CTRL_C, *STOP_EXPLANATIONS}
     assert max(map(len, causes)) <= MAX_STOP_CAUSE_CHARS
