@@ -66,6 +66,8 @@ class JobRunReportBuilder:
         """The `StopCause` that is reported if the run ends as stopped."""
         self.time_limit_ms = 0
         """The time limit that the run has exceeded, if any."""
+        self.alert_after = 1
+        """How many runs in a row must fail before that is a problem."""
         self.needs_majority = True
         """Whether the result is resent until a majority has stored it, or only until the agent has it."""
         self.retry_in_background = self._retry_in_thread
@@ -95,6 +97,8 @@ class JobRunReportBuilder:
         }
         if state == "stopped":  # an older agent ignores these fields
             payload |= {"stop_cause": self.stop_cause, "time_limit_ms": self.time_limit_ms}
+        if self.alert_after > 1:  # likewise
+            payload["alert_after"] = self.alert_after
         if self.output is not None and state != "done":
             from binascii import b2a_base64  # noqa: PLC0415 - only failed runs need it
 

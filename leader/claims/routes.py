@@ -78,7 +78,7 @@ class StartManualRun(Protocol):
 
 
 class RunStopRequests(Protocol):
-    """The requests of `leader job stop`, and the causes of stops; see `leader/job_history/run_control.py`."""
+    """The requests of `leader job stop`, and the details of runs; see `leader/job_history/run_control.py`."""
 
     def is_stop_requested(self, run: RunRecord) -> bool:
         """Return whether an operator has asked to stop this run."""
@@ -89,8 +89,8 @@ class RunStopRequests(Protocol):
     def clear_requested_stop(self, run: RunRecord) -> asyncio.Event | None:
         """Clear a run that was stopped on request; the event is set once that is stored."""
 
-    def record_stop_cause(self, run: RunRecord, cause: str, time_limit_ms: int) -> None:
-        """Share the `StopCause` of a stopped run with all nodes."""
+    def record_result_details(self, run: RunRecord, cause: str, time_limit_ms: int, alert_after: int) -> None:
+        """Share with all nodes why a run was stopped, and whether its failure is tolerated."""
 
     def record_unsaved_start(self, key: JobKey, nonce: str) -> None:
         """Share with all nodes that a claimed run was refused, because its start could not be saved."""
@@ -347,10 +347,11 @@ class ClaimRoutes:
         ended, output = self._parse_run(job, body, state), _parse_output(body)
         truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
         cause, time_limit_ms = _parse_stop_cause(body), body.number("time_limit_ms", 0)
+        alert_after = body.number("alert_after", 1)
 
         def record() -> asyncio.Event:
-            # The cause is sent first, so that alerts can name it. The result does not wait for it.
-            self._callbacks.stop_requests.record_stop_cause(ended, cause, time_limit_ms)
+            # The details are sent first, because alerts depend on them. The result does not wait for them.
+            self._callbacks.stop_requests.record_result_details(ended, cause, time_limit_ms, alert_after)
             written = self._jobs.runs.report_end(ended)
             if body.has("output") and peer is not None:
                 self._callbacks.store_output(ended, output[-MAX_OUTPUT_BYTES:], peer, truncated=truncated)

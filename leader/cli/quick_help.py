@@ -108,6 +108,9 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     retry_delay: str = typer.Option(
         "30s", "--retry-delay", help="Delay before the first retry; it doubles, up to 1h.", metavar="D"
     ),
+    alert_after: str = typer.Option(
+        "1", "--alert-after", help="Alert only after N failed runs in a row, up to 10.", metavar="N"
+    ),
     catch_up: str = typer.Option("", "--catch-up", help="Start a missed run up to this late.", metavar="D"),
     late: str = typer.Option("", "--late", help="Set by `leader job catch-up`: the run's time.", metavar="N"),
     skipped_exit: str = typer.Option(

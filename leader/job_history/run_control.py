@@ -29,6 +29,11 @@ MAX_DETAILED_RUNS = 2 * MAX_STORED_RUNS
 """How many runs of one job keep their details."""
 
 
+def _encode_details(details: tuple[RunDetails, ...]) -> object:
+    # Released agents limit the record's size, which has no room for the mark beside the longest stop cause.
+    return [run if run.is_tolerated else run[:-1] for run in details]
+
+
 def _decode_details(rows: list[Any]) -> tuple[RunDetails, ...]:
     # A newer release may append fields.
     return tuple(_validate(RunDetails(*row[: len(RunDetails._fields)])) for row in rows[:MAX_DETAILED_RUNS])
@@ -39,7 +44,11 @@ def _validate(run: RunDetails) -> RunDetails:
     require_int(run.time_limit_ms, maximum=MAX_DURATION_MS)
     if run.stop_cause != "" and len(require_name(run.stop_cause)) > MAX_STOP_CAUSE_CHARS:
         raise ValueError("invalid stop cause")
-    return run._replace(nonce=require_name(run.nonce), survived_kill=bool(run.survived_kill))
+    return run._replace(
+        nonce=require_name(run.nonce),
+        survived_kill=bool(run.survived_kill),
+        is_tolerated=bool(run.is_tolerated),
+    )
 
 
 def _has_survivor(details: tuple[RunDetails, ...]) -> bool:
@@ -51,7 +60,7 @@ STOP_REQUEST_SCHEMA: ReplicatedTableSchema[tuple[str, ...]] = ReplicatedTableSch
 )
 """The value lists the IDs of the runs that the job's latest `leader job stop` applies to."""
 RUN_DETAILS_SCHEMA: ReplicatedTableSchema[tuple[RunDetails, ...]] = ReplicatedTableSchema(
-    "run-details", 1000, 130 * MAX_DETAILED_RUNS, list, _decode_details, is_pinned=_has_survivor
+    "run-details", 1000, 130 * MAX_DETAILED_RUNS, _encode_details, _decode_details, is_pinned=_has_survivor
 )
 """The most recently changed run comes first. A survivor is pinned, since its eviction would end its alert."""
 
@@ -138,14 +147,28 @@ class JobRunControl:
         """Record that a process of a run could not be killed."""
         self._put_details(key, self.find_details(key, nonce)._replace(survived_kill=True))
 
-    def record_stop_cause(self, run: RunRecord, cause: str, time_limit_ms: int) -> None:
-        """Record the `StopCause` that the guard of a stopped run has reported, if any."""
+    def record_result_details(
+        self, run: RunRecord, cause: str, time_limit_ms: int, alert_after: int = 1
+    ) -> None:
+        """Record the `StopCause` of a stopped run, and whether a failure is below `alert_after`.
+
+        The obvious way is to store the threshold, and to count the failures whenever problems are listed.
+        But later runs push the first failures out of the history, and a series that had reached its
+        threshold would then fall below it. So the failures are counted once, when the run ends.
+        """
         # A write to a partly loaded table would replace the details of the job's other runs.
-        if run.state is not RunState.STOPPED or not cause or not self._history.is_loaded:
+        if not self._history.is_loaded:
             return
         key = run.job, run.election
-        details = self.find_details(key, run.nonce)
-        self._put_details(key, details._replace(stop_cause=cause, time_limit_ms=time_limit_ms))
+        details = stored = self.find_details(key, run.nonce)
+        if run.state is RunState.STOPPED and cause:
+            details = details._replace(stop_cause=cause, time_limit_ms=time_limit_ms)
+        if alert_after > 1 and (run.state is RunState.FAILED or details.stop_cause == StopCause.TIME_LIMIT):
+            failures = self._history.get(key).failures_in_a_row(JobHistoryEntry.from_record(run))
+            if failures is not None and failures < alert_after:
+                details = details._replace(is_tolerated=True)
+        if details != stored:
+            self._put_details(key, details)
 
     def record_unsaved_start(self, key: JobKey, nonce: str) -> None:
         """Record that a claimed run was refused, because its start could not be saved."""

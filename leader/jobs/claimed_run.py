@@ -50,6 +50,7 @@ class JobRunOptions:
     """The prefix of messages."""
     max_run_ms: int
     retry_delays_ms: list[int]
+    alert_after: int
     stops_on_loss: bool
     is_forced: bool
 
@@ -88,6 +89,7 @@ class ClaimedJobRun:
         self._environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
         self._report = JobRunReportBuilder(call, self._term)
         self._report.retry_in_background = retry_report_in_background
+        self._report.alert_after = options.alert_after
         self._report.needs_majority = not options.is_forced
         self._connection = JobRunLivenessConnection(self._report)
 

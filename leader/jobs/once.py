@@ -24,6 +24,7 @@ from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, Usa
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.claimed_run import UNDECIDED, ClaimedJobRun, JobRunOptions
 from leader.jobs.options import (
+    ALERT_AFTER,
     CATCH_UP,
     GAP,
     JOB_SETTINGS,
@@ -78,6 +79,7 @@ class OnceCommandOptions(JobRunOptions):
                 "-c 'pg_dump shop > shop.sql'"
             )
         self.catch_up_ms = CATCH_UP.from_options(args.values)
+        self.alert_after = ALERT_AFTER.from_options(args.values)
         self.skipped_exit = args.exit_code("--skipped-exit", 0)
         self.stops_on_loss = "--stop-on-loss" in args.values
         self.is_forced = "--force" in args.values

@@ -13,6 +13,8 @@ from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 
 MAX_EXIT_CODE = 254
 MAX_RETRIES = 100
+MAX_ALERT_AFTER = 10
+"""The number of results that a job's history keeps, and so can count."""
 MAX_RETRY_DELAY_MS = HOUR_MS
 MAX_CATCH_UP_MS = 31 * DAY_MS
 
@@ -61,10 +63,14 @@ def _parse_max_run(text: str) -> int:
     return milliseconds
 
 
-def _parse_retries(text: str) -> int:
-    if (text.lstrip("0") or "0") not in map(str, range(MAX_RETRIES + 1)):
-        raise ValueError(f"{text!r} is not a number from 0 to {MAX_RETRIES}")
-    return int(text.lstrip("0") or "0")
+def _number_parser(minimum: int, maximum: int) -> "Callable[[str], int]":
+    def parse(text: str) -> int:
+        digits = text.lstrip("0") or "0"
+        if digits not in map(str, range(minimum, maximum + 1)):
+            raise ValueError(f"{text!r} is not a number from {minimum} to {maximum}")
+        return int(digits)
+
+    return parse
 
 
 def _duration_parser(max_ms: int) -> "Callable[[str], int]":
@@ -81,7 +87,7 @@ OVERLAP = JobSetting("LEADER_OVERLAP", "--overlap", _parse_overlap)
 """True if a run is skipped while the previous one is active."""
 MAX_RUN = JobSetting("LEADER_MAX_RUN", "--max-run", _parse_max_run)
 """The time limit of each attempt in milliseconds; 0 means none."""
-RETRIES = JobSetting("LEADER_RETRIES", "--retries", _parse_retries)
+RETRIES = JobSetting("LEADER_RETRIES", "--retries", _number_parser(0, MAX_RETRIES))
 """The maximum number of attempts after the first."""
 RETRY_DELAY = JobSetting("LEADER_RETRY_DELAY", "--retry-delay", _duration_parser(MAX_RETRY_DELAY_MS), 30_000)
 """The delay before the first retry in milliseconds."""
@@ -89,7 +95,9 @@ CATCH_UP = JobSetting("LEADER_CATCH_UP", "--catch-up", _duration_parser(MAX_CATC
 """How late a missed run may start, in milliseconds; 0 means never."""
 GAP = JobSetting("LEADER_GAP", "--gap", _duration_parser(MAX_GAP_MS), DEFAULT_GAP_MS)
 """The time in milliseconds within which calls count as one run."""
-JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP, GAP)
+ALERT_AFTER = JobSetting("LEADER_ALERT_AFTER", "--alert-after", _number_parser(1, MAX_ALERT_AFTER), 1)
+"""How many runs in a row must fail before that is a problem."""
+JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP, GAP, ALERT_AFTER)
 
 
 def retry_delays_ms(values: "Mapping[str, str]") -> list[int]:

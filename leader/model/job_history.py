@@ -13,7 +13,7 @@ from typing import NamedTuple
 from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms
-from leader.model.runs import DISABLED, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
+from leader.model.runs import DISABLED, FINISHED_STATES, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
 from leader.model.stop_causes import STOPPED_EXIT_CODE
 
 SKIP_STATES = (SKIPPED, DISABLED)
@@ -208,9 +208,29 @@ class JobHistory:
     @cached_property
     def failure(self) -> JobHistoryEntry | None:
         """The latest unresolved failure, or None. A later success or an operator's dismissal resolves one."""
-        successes = [run for run in self.runs if run.state == RunState.DONE]
-        unresolved = (run for run in self.failures if not any(_resolves(done, run) for done in successes))
-        return max(unresolved, key=_end_order, default=None)
+        return next(iter(self.unresolved_failures()), None)
+
+    def unresolved_failures(self) -> list[JobHistoryEntry]:
+        """Return the failures that are neither dismissed nor followed by a success, the latest first."""
+        unresolved = (run for run in self.failures if not self.has_succeeded_since(run))
+        return sorted(unresolved, key=_end_order, reverse=True)
+
+    def has_succeeded_since(self, failure: JobHistoryEntry) -> bool:
+        """Return whether a successful run shows that the job has recovered from `failure`."""
+        return any(run.state == RunState.DONE and _resolves(run, failure) for run in self.runs)
+
+    def failures_in_a_row(self, last: JobHistoryEntry) -> int | None:
+        """Count the failed and stopped runs since the last success or clear, up to and including `last`.
+
+        Other runs neither count nor end the series. Return None if its beginning has been trimmed.
+        """
+        ended_ms = last.merge(self.find(last.nonce) or last).ended_ms
+        runs = tuple(run for run in self.runs if run.nonce != last.nonce and run.ended_ms <= ended_ms)
+        earlier = replace(self, runs=runs)
+        success = earlier.last_success
+        if self.trimmed_ms > max(self.cleared_ms, success.order_ms if success else 0):
+            return None
+        return 1 + sum(run.state in FINISHED_STATES for run in earlier.unresolved_failures())
 
     @property
     def is_idle(self) -> bool:

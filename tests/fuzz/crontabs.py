@@ -94,13 +94,14 @@ VALUES = {
     "XDG_RUNTIME_DIR": ("/run/user/1", ""),
     "LEADER_OVERLAP": ("skip", "allow", "x"),
     "LEADER_RETRIES": NUMBERS,
+    "LEADER_ALERT_AFTER": NUMBERS,
 }
 DURATION_VARIABLES = tuple(
     f"LEADER_{name}" for name in ("CATCH_UP", "GAP", "MAX_RUN", "RETRY_DELAY", "WAIT", "X")
 )
 DURATION_OPTIONS = (
     *("--catch-up", "--gap", "--max-run", "--retry-delay", "--retries", "--wait", "--timeout", "--for"),
-    *("--grace", "--term"),
+    *("--grace", "--term", "--alert-after"),
 )
 OPTIONS = (
     "--election db",

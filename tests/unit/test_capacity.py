@@ -184,7 +184,7 @@ def test_manual_states_the_current_limits() -> None:
         "jobs in the history": HISTORY_SCHEMA.max_records,
         "jobs whose claims the Redis servers keep": CLAIM_TABLE_LIMIT.kept_jobs,
         "jobs with saved output": OUTPUT_SCHEMA.max_records,
-        "jobs with retried or stopped runs": RUN_DETAILS_SCHEMA.max_records,
+        "jobs with retried, stopped or tolerated runs": RUN_DETAILS_SCHEMA.max_records,
         "connections of running jobs on a node": HttpServerLimits().job_streams,
         "calls waiting on a node": HttpServerLimits().job_waiting,
     }

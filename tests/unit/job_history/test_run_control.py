@@ -91,7 +91,7 @@ def test_stop_cause_is_shared_and_keeps_the_attempts() -> None:
     """The table on another node decodes the same details."""
     control, table = JobRunControl(history_in_memory()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
     control.record_attempt(KEY, RUN.nonce, 2)
-    control.record_stop_cause(replace(RUN, state=RunState.STOPPED), StopCause.TIME_LIMIT, 3000)
+    control.record_result_details(replace(RUN, state=RunState.STOPPED), StopCause.TIME_LIMIT, 3000)
     assert control.run_notes("backup") == JobRunNotes({RUN.nonce: 2}, {RUN.nonce: "time-limit"})
     assert control.run_notes("back") == JobRunNotes()
     text = json.dumps(RUN_DETAILS_SCHEMA.encode(control.details(KEY)))
@@ -103,7 +103,7 @@ def test_stop_cause_is_shared_and_keeps_the_attempts() -> None:
 def test_result_without_stop_cause_stores_no_details(state: RunState, cause: str) -> None:
     """An older guard reports no cause."""
     control = JobRunControl(history_in_memory())
-    control.record_stop_cause(replace(RUN, state=state), cause, 0)
+    control.record_result_details(replace(RUN, state=state), cause, 0)
     assert control.details(KEY) == ()
 
 
@@ -116,12 +116,13 @@ def test_full_details_table_evicts_attempts_before_survivor() -> None:
     assert control.find_details(KEY, RUN.nonce).survived_kill
 
 
-def test_largest_stop_request_and_details_fit_into_their_records() -> None:
-    """An oversized value would raise an error."""
+@pytest.mark.parametrize("cause", ["x" * MAX_STOP_CAUSE_CHARS, StopCause.TIME_LIMIT])
+def test_largest_stop_request_and_details_fit_into_their_records(cause: str) -> None:
+    """An oversized value would raise an error. Of the stops, only a time limit can be tolerated."""
     nonces = [str(number).rjust(MAX_NAME_LENGTH, "x") for number in range(MAX_RUNNING_RUNS + 1)]
     control, table = JobRunControl(history_in_memory()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
     control.request_stop(KEY, nonces)
-    largest = MAX_ATTEMPTS, False, "x" * MAX_STOP_CAUSE_CHARS, MAX_DURATION_MS
+    largest = MAX_ATTEMPTS, False, cause, MAX_DURATION_MS, cause == StopCause.TIME_LIMIT
     table.put("backup:default", tuple(RunDetails(nonce, *largest) for nonce in nonces[:MAX_DETAILED_RUNS]))
     assert len(control.stop_requests["backup:default"]) == MAX_RUNNING_RUNS
     assert len(table["backup:default"]) == MAX_DETAILED_RUNS
@@ -145,3 +146,38 @@ def test_invalid_details_record_is_rejected(text: str) -> None:
     record = SharedRecord.create("run-details/backup:default", 1, text, pinned=False)
     with pytest.raises(ValueError, match="invalid record"):
         ReplicatedRecordTable(RUN_DETAILS_SCHEMA).receive(record)
+
+
+RESULTS = {
+    "D": (RunState.DONE, ""),
+    "F": (RunState.FAILED, ""),
+    "T": (RunState.STOPPED, StopCause.TIME_LIMIT),
+    "H": (RunState.STOPPED, StopCause.HANDOVER),
+    "M": (RunState.MISSED, ""),
+    "I": (RunState.INTERRUPTED, ""),
+}
+
+
+@pytest.mark.parametrize(
+    ("alert_after", "runs"),
+    [
+        (1, "FT"),
+        (3, "ffFFDffDf"),
+        (3, "tfT"),
+        (3, "H"),
+        (3, "fMIfF"),
+        (10, "D" * 12 + "f" * 9 + "FFFDf"),
+        (10, "fM" * 5 + "fF"),  # the history no longer holds the whole series
+    ],
+)
+async def test_failure_is_tolerated_only_below_its_threshold(alert_after: int, runs: str) -> None:
+    """Each letter is one of `RESULTS`, in lower case if it is tolerated. A resent result counts once."""
+    history = history_in_memory()
+    control = JobRunControl(history)
+    for number, letter in enumerate(runs):
+        state, cause = RESULTS[letter.upper()]
+        run = replace(RUN, nonce=str(number), state=state, tick_ms=RUN.tick_ms + (number - 60) * 60_000)
+        for _ in range(2):
+            control.record_result_details(run, cause, 0, alert_after)
+            history.record(run, gap_ms=45_000)
+            assert control.find_details(KEY, run.nonce).is_tolerated == letter.islower(), number

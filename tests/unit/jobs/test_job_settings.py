@@ -6,6 +6,7 @@ import pytest
 
 from leader.cron.resolve import resolve_call, resolve_line
 from leader.jobs.options import (
+    ALERT_AFTER,
     CATCH_UP,
     GAP,
     MAX_RUN,
@@ -15,6 +16,7 @@ from leader.jobs.options import (
     JobSetting,
     retry_delays_ms,
 )
+from leader.model.runs import MAX_STORED_RUNS
 
 
 @pytest.fixture(autouse=True)
@@ -39,6 +41,9 @@ def restore_shell_variable(monkeypatch: pytest.MonkeyPatch) -> None:
         (RETRY_DELAY, "0", 0),
         (RETRY_DELAY, "1H", 3_600_000),
         (CATCH_UP, "6h", 21_600_000),
+        (ALERT_AFTER, "", 1),
+        (ALERT_AFTER, "1", 1),
+        (ALERT_AFTER, "10", MAX_STORED_RUNS),
         (GAP, "12s", 12_000),
         (GAP, "", 45_000),
     ],
@@ -65,6 +70,9 @@ def test_variable_and_option_accept_same_value(setting: JobSetting, text: str, e
         (RETRY_DELAY, "2h"),
         (CATCH_UP, "yes"),
         (CATCH_UP, "5w"),
+        (ALERT_AFTER, "0"),
+        (ALERT_AFTER, "11"),
+        (ALERT_AFTER, "5m"),
         (GAP, "8d"),
         (GAP, "10"),
     ],
