@@ -9,7 +9,7 @@ from leader.base.steps import Steps
 from leader.election.rules.events import LeadershipEndCause
 from leader.model.cluster_state import ClusterState, parse_utc
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
+from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.run_details import RunDetails
 from leader.model.runs import FINISHED_STATES, RunState
 from leader.model.stop_causes import StopCause
@@ -68,7 +68,9 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
         outcome = f"was interrupted on {run.node}: it may have run in full, in part or not at all"
     else:
         outcome = f"failed on {run.node}" + (f" with exit code {run.code}" if run.code else "")
-    results = [other.state for other in job.runs if other.state in (RunState.DONE, *FAILURE_STATES)]
+    if run.is_manual:
+        outcome += " (manual run)"
+    results = [other.state for other in job.runs if other.state == RunState.DONE or other.is_failure]
     failures = len(results) - results.count(RunState.DONE)
     detail = f"{failures} of its last {len(results)} runs did not succeed" if len(results) > 1 else ""
     problem = _job_problem(state, job, run, run.state, outcome)

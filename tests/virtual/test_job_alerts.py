@@ -151,7 +151,7 @@ def test_alert_of_a_line_that_only_ran_by_hand_ends_when_the_line_is_removed(clu
     node = cluster.leader()
     assert node.run("leader job run pay").result == 3
     assert node.run("leader once script --manual -- pay").result == 3
-    expect_after(cluster, 1, "pay failed", "script failed")
+    expect_after(cluster, 1, "pay failed on web1 with exit code 3 (manual run)", "script failed")
     cluster.write_crontab(RARE)
     expect_after(cluster, 1, "pay is no longer scheduled")
     assert "pay" not in health(node)
