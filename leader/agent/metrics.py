@@ -276,6 +276,8 @@ def _job_runs(counts: Sequence[tuple[tuple[str, str], int]]) -> Iterator[Metric]
 
 def _trouble_by_job(jobs: JobMetricsSnapshot) -> list[tuple[JobKey, bool]]:
     failing = {(p.job, p.election) for p in jobs.problems or () if p.kind in FAILURE_KINDS}
+    # A failure below `LEADER_ALERT_AFTER` is no problem, but this metric follows the last run.
+    failing |= {(job.job, job.election) for job in jobs.statuses if job.failure and not job.removed}
     return sorted((dict.fromkeys(jobs.with_runs, False) | dict.fromkeys(failing, True)).items())
 
 

@@ -33,7 +33,7 @@ from leader.alerts.older_agents import (
     is_of_service,
     raises_for_older_sender,
 )
-from leader.alerts.resolution import find_resolution, is_refuted_interruption, is_refuted_miss
+from leader.alerts.resolution import find_resolution, is_refuted_failure, is_refuted_miss
 from leader.alerts.senders import (
     TakeoverTimer,
     awaits_other_recoveries,
@@ -456,13 +456,11 @@ class AlertEngine:
         return baseline.since_ms if baseline else 0
 
     def _withdraw_refuted_alert(self, state: ClusterState, alert: Alert) -> None:
-        """Close an unsent alert about a run that was not missed or interrupted after all."""
+        """Close an unsent alert about a run that is no problem after all."""
         if not alert.is_unsent or alert.problem.key in self._first_seen:
             return
         with _isolate(state, alert.problem):
-            is_refuted = is_refuted_miss(state, alert.problem) or is_refuted_interruption(
-                state, alert.problem
-            )
+            is_refuted = is_refuted_miss(state, alert.problem) or is_refuted_failure(state, alert.problem)
             if is_refuted and self.is_sender(state, alert.problem):
                 self._put(alert.withdrawn(self._baseline_ms()))
 

@@ -7,7 +7,7 @@ from leader.alerts.notification_policy import Alert
 from leader.alerts.resolution import is_refuted_miss
 from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory
-from leader.problems.job_problems import failure_problem, late_start_event
+from leader.problems.job_problems import current_failure, failure_problem, is_reportable, late_start_event
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind
 from leader.problems.model import Problem
 
@@ -26,7 +26,8 @@ def late_start_alerts(
     if reported is None or reported.problem.run != event.run:
         yield reported.reopened(event, state.now_ms) if reported else Alert(event, state.now_ms)
     # An earlier failure keeps the alert open until the job succeeds.
-    if job.failure is not None and job.failure.nonce != event.run:
+    failure = current_failure(state, job)
+    if failure is not None and failure.nonce != event.run:
         return
     miss = find(replace(event, kind=ProblemKind.MISSED))
     if miss is not None and not miss.is_closed and is_refuted_miss(state, miss.problem):
@@ -40,10 +41,13 @@ def overtaken_failure(
 
     Such a failure can still be found because a job's history always keeps the last failed run.
     """
-    if not job.failures or job.failure is not None:
+    if current_failure(state, job) is not None:
+        return None
+    failures = [run for run in job.failures if is_reportable(state, job, run)]
+    if not failures:
         return None
     name, election = job.key
-    run = max(job.failures, key=lambda run: run.ended_ms)
+    run = max(failures, key=lambda run: run.ended_ms)
     alert = find(Problem(run.state, "", election=election, job=name))
     known_ms = alert.problem.at_ms if alert else since_ms
     # The alert has the displayed time. After a wrong clock, only positions in the history are comparable.

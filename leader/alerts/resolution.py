@@ -4,9 +4,10 @@ from leader.alerts.affected_nodes import departed_nodes, unchecked_nodes
 from leader.model.cluster_state import ClusterState
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
-from leader.model.runs import RunState
+from leader.model.runs import FINISHED_STATES, RunState
 from leader.problems.crontab_problems import is_hidden_by_broken_file
 from leader.problems.drift import has_uncompared_node
+from leader.problems.job_problems import is_reportable
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemScope
 from leader.problems.model import AlertResolution, Problem
 from leader.problems.node_problems import find_scan_resolution
@@ -60,7 +61,24 @@ def _find_job_resolution(state: ClusterState, problem: Problem) -> AlertResoluti
     job = state.jobs.get((problem.job, problem.election))
     if job is None or state.is_removed(job):
         return AlertResolution.REMOVED
-    return AlertResolution.CLEARED if _is_cleared(job, problem) else AlertResolution.RECOVERED
+    if _is_cleared(job, problem):
+        return AlertResolution.CLEARED
+    return None if _awaits_success(job, problem) else AlertResolution.RECOVERED
+
+
+def _awaits_success(job: JobHistory, problem: Problem) -> bool:
+    """Return whether a failure is no longer listed as a problem, although the job has not succeeded since.
+
+    A failure that is not listed has normally been followed by a success. But an older sender also raises
+    alerts for tolerated and cancelled runs, and tolerated runs can push an alert's run out of the history.
+    A recovery would then be false, and the older sender would raise its alert again.
+    """
+    if problem.kind not in FAILURE_KINDS:
+        return False
+    if run := job.find(problem.run):
+        return run.state in FAILURE_KINDS and not job.has_succeeded_since(run)
+    success = job.last_success
+    return job.failure is not None and (success is None or success.wall_end_ms < problem.at_ms)
 
 
 def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:
@@ -97,10 +115,14 @@ def is_refuted_miss(state: ClusterState, problem: Problem) -> bool:
     return has_start(job, miss)
 
 
-def is_refuted_interruption(state: ClusterState, problem: Problem) -> bool:
-    """Return whether the problem is an interrupted run that has continued after all, as after a freeze."""
+def is_refuted_failure(state: ClusterState, problem: Problem) -> bool:
+    """Return whether the problem's run has turned out to be no problem.
+
+    An interrupted run may continue, as after a freeze. The mark of a tolerated run may follow its result.
+    """
     job = state.jobs.get((problem.job, problem.election))
-    run = job.find(problem.run) if job and problem.kind == ProblemKind.INTERRUPTED else None
-    if run is None:
+    if job is None or problem.kind not in FAILURE_KINDS or (run := job.find(problem.run)) is None:
         return False
-    return run.state == RunState.DONE or (run.state == RunState.RUNNING and run.node in state.alive)
+    if run.state == RunState.RUNNING:
+        return run.node in state.alive
+    return run.state in FINISHED_STATES and not is_reportable(state, job, run)

@@ -205,15 +205,16 @@ class JobHistory:
         stops = (other for other in self.runs if other.state == RunState.STOPPED and not other.is_cancelled)
         return all(stop.order_ms < run.order_ms for stop in stops)
 
-    @cached_property
+    @property
     def failure(self) -> JobHistoryEntry | None:
         """The latest unresolved failure, or None. A later success or an operator's dismissal resolves one."""
-        return next(iter(self.unresolved_failures()), None)
+        return next(iter(self.unresolved_failures), None)
 
-    def unresolved_failures(self) -> list[JobHistoryEntry]:
-        """Return the failures that are neither dismissed nor followed by a success, the latest first."""
+    @cached_property
+    def unresolved_failures(self) -> tuple[JobHistoryEntry, ...]:
+        """The failures that are neither dismissed nor followed by a success, the latest first."""
         unresolved = (run for run in self.failures if not self.has_succeeded_since(run))
-        return sorted(unresolved, key=_end_order, reverse=True)
+        return tuple(sorted(unresolved, key=_end_order, reverse=True))
 
     def has_succeeded_since(self, failure: JobHistoryEntry) -> bool:
         """Return whether a successful run shows that the job has recovered from `failure`."""
@@ -230,7 +231,7 @@ class JobHistory:
         success = earlier.last_success
         if self.trimmed_ms > max(self.cleared_ms, success.order_ms if success else 0):
             return None
-        return 1 + sum(run.state in FINISHED_STATES for run in earlier.unresolved_failures())
+        return 1 + sum(run.state in FINISHED_STATES for run in earlier.unresolved_failures)
 
     @property
     def is_idle(self) -> bool:

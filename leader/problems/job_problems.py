@@ -47,11 +47,21 @@ def _problems_of_job(state: ClusterState, stored: JobHistory) -> Iterator[Proble
         return
     # Without a majority, this node cannot tell whether the others are dead or it is cut off.
     job = stored.with_lost_runs_interrupted(state.alive) if state.view.tolerates >= 0 else stored
-    if job.failure is not None:
-        yield failure_problem(state, job, job.failure)
+    if failure := current_failure(state, job):
+        yield failure_problem(state, job, failure)
     else:
         yield from _lost_runs(state, job)
     yield from _stuck_run(state, job)
+
+
+def is_reportable(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> bool:
+    """Return whether a run is a failure that `LEADER_ALERT_AFTER` does not tolerate."""
+    return run.is_failure and not state.run_details(job.key, run.nonce).is_tolerated
+
+
+def current_failure(state: ClusterState, job: JobHistory) -> JobHistoryEntry | None:
+    """Return the latest unresolved failure that is a problem. A tolerated one hides no earlier one."""
+    return next((run for run in job.unresolved_failures if is_reportable(state, job, run)), None)
 
 
 def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:

@@ -133,7 +133,8 @@ class JobStatusPresenter(NamedTuple):
     def group(self, min_running_ms: int = 0) -> JobGroup:
         """Return the job's group. A run counts as running once it has lasted `min_running_ms`."""
         job = self.status
-        if self.problem and self.problem.kind != ProblemKind.LOST_RUNS:
+        has_failed = job.failure and not job.removed  # below `LEADER_ALERT_AFTER`, that is no problem
+        if has_failed or (self.problem and self.problem.kind != ProblemKind.LOST_RUNS):
             return JobGroup.FAILING
         if any(self.elapsed_ms(run) >= min_running_ms for run in job.running):
             return JobGroup.RUNNING

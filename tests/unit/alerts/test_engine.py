@@ -468,3 +468,32 @@ def test_unsent_alert_is_withdrawn_if_its_interrupted_run_finishes(cluster: Aler
     finish_frozen_run(cluster, "sync")
     cluster.is_receiver_up = True
     assert sent(cluster, 90) == []
+
+
+def tolerate_failures(cluster: AlertCluster, job: str) -> None:
+    """Mark the job's failed runs, past and future, as below their threshold."""
+    cluster.overrides["run_details"] = lambda key, nonce: RunDetails(
+        nonce, is_tolerated=key[0] == job and cluster.jobs[key].find(nonce).state == "failed"
+    )
+
+
+@pytest.mark.parametrize("state", ["failed", "missed", "interrupted"])
+def test_open_alert_outlasts_tolerated_failures_until_a_success(cluster: AlertCluster, state: str) -> None:
+    """They even push its run out of the history."""
+    cluster.results["sync"] = state
+    assert sent(cluster, 3) == [state]
+    cluster.results["sync"] = "failed"
+    tolerate_failures(cluster, "sync")
+    assert sent(cluster, 15) == []
+    cluster.results["sync"] = "done"
+    assert sent(cluster, 3) == ["recovered"]
+
+
+def test_unsent_alert_is_withdrawn_if_its_run_turns_out_to_be_tolerated(cluster: AlertCluster) -> None:
+    """The sender may get another node's result before its details. The later success sends nothing."""
+    cluster.results["sync"] = "failed"
+    assert sent(cluster, 1) == []
+    tolerate_failures(cluster, "sync")
+    assert sent(cluster, 3) == []
+    cluster.results["sync"] = "done"
+    assert sent(cluster, 3) == []
