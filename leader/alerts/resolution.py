@@ -59,11 +59,21 @@ def _find_job_resolution(state: ClusterState, problem: Problem) -> AlertResoluti
     if _may_be_evicted(state, problem):
         return None
     job = state.jobs.get((problem.job, problem.election))
-    if job is None or state.is_removed(job):
+    if job is None or (state.is_removed(job) and not _is_kept_by_older_sender(state, job)):
         return AlertResolution.REMOVED
     if _is_cleared(job, problem):
         return AlertResolution.CLEARED
     return None if _awaits_success(job, problem) else AlertResolution.RECOVERED
+
+
+def _is_kept_by_older_sender(state: ClusterState, job: JobHistory) -> bool:
+    """Return whether a sender of 0.5 or earlier would raise the alert of a removed job again.
+
+    It takes a job that has only run by hand for one that a script starts, which is removed only by expiry.
+    """
+    has_older_sender = any(node in state.older_features for node in state.notifiers)
+    is_failing = job.failure is not None and not job.is_expired(state.now_ms)
+    return has_older_sender and is_failing and all(run.is_manual for run in job.runs)
 
 
 def _awaits_success(job: JobHistory, problem: Problem) -> bool:

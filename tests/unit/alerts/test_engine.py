@@ -14,6 +14,7 @@ from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check
 from leader.model.cluster_state import ClusterState, DeliveryFailure
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
 from leader.model.faults import FaultText
+from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.inventory import MAX_ISSUES, CrontabIssue
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
@@ -497,3 +498,16 @@ def test_unsent_alert_is_withdrawn_if_its_run_turns_out_to_be_tolerated(cluster:
     assert sent(cluster, 3) == []
     cluster.results["sync"] = "done"
     assert sent(cluster, 3) == []
+
+
+def test_alert_of_a_removed_manual_job_stays_open_beside_an_older_sender(cluster: AlertCluster) -> None:
+    """That sender would raise it again whenever it leads."""
+    key, now_ms = ("dump", "default"), cluster.now_ms
+    run = JobHistoryEntry(f"{MANUAL_NONCE_PREFIX}1", "failed", "a", 1, now_ms, now_ms, gap_ms=0)
+    cluster.jobs[key] = JobHistory(key, (run,))
+    cluster.overrides["older_features"] = {"b": RELEASE_FEATURES["0.5"]}
+    assert sent(cluster, 2) == ["failed"]
+    cluster.jobs[key] = JobHistory(key, (run._replace(in_crontab=True),))
+    assert sent(cluster, 3) == []
+    del cluster.overrides["older_features"]
+    assert sent(cluster, 3) == ["removed"]
