@@ -20,7 +20,7 @@ from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
 from tests.support.inventories import inventory_of
-from tests.support.job_api import claim, request, run_job, status_of
+from tests.support.job_api import claim, problem_kinds, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.receivers import ALERT_TIMEOUT_S, Receiver, receiver
 
@@ -273,3 +273,45 @@ def test_alert_is_resolved_but_not_repeated_by_the_other_version(
     alert, recovery = pager.heard
     assert f"pay failed on {first}" in alert
     assert "failed on" not in recovery
+
+
+def fail_with_threshold(node: Node, threshold: int) -> None:
+    """Let the job `rates` fail once under the current guard, whatever the version of the node's agent."""
+    environment, node.environment = node.environment, node.environment | {"PYTHONPATH": ""}
+    output_of(node, "once", "rates", "--gap=1ms", f"--alert-after={threshold}", "-c", "exit 3", code=3)
+    node.environment = environment
+
+
+@pytest.mark.parametrize("cluster", ["20s"], indirect=True)
+def test_alert_threshold_counts_as_one_on_a_released_agent(cluster: Cluster) -> None:
+    """It reads an inventory with the option, and accepts a result with it."""
+    new, old = cluster.nodes["new"], cluster.nodes["old"]
+    install_crontab(new, "0 3 29 2 * root leader once rates --alert-after 3 -- true\n")
+    install_crontab(old, "0 3 29 2 * root leader once rates -- true\n")
+    hand_over(cluster, old)
+    assert [line["job"] for line in inventory_of(new, seen_by=old)["lines"]] == ["rates"]
+    fail_with_threshold(old, 3)
+    until(lambda: all("failed" in problem_kinds(node) for node in (old, new)), "both list the failure")
+
+
+@pytest.mark.parametrize("cluster", ["20s"], indirect=True)
+def test_released_agents_alert_about_a_tolerated_failure_is_not_falsely_resolved(
+    cluster: Cluster, pager: Receiver, commit: str
+) -> None:
+    """It reads the run's details, but not their mark, so it raises the alert when it leads."""
+    new, old = cluster.nodes["new"], cluster.nodes["old"]
+    hand_over(cluster, new)
+    output_of(new, "once", "rates", "--alert-after=3", *RETRY_OPTIONS, "-c", "exit 3", code=3)
+    if commit in RELEASES_WITH_CATCH_UP:
+        until(lambda: request(old, "/v1/job-attempts/rates")[1]["attempts"], "the old agent has the details")
+    hand_over(cluster, old)
+    records = new.state / "records-test.log"
+    until(lambda: '"deliveries":{"' in records.read_text(), "the delivery is recorded", ALERT_TIMEOUT_S)
+    hand_over(cluster, new)
+    fail_with_threshold(new, 3)
+    assert "failed" not in problem_kinds(new)
+    # The alert about a later failure shows that no recovery is pending.
+    run_job(new, "marker", 1)
+    until(lambda: "marker" in pager.heard[-1], "the marker's alert arrives", ALERT_TIMEOUT_S)
+    (alert,) = [text for text in pager.heard if "rates" in text]
+    assert "rates failed on new" in alert
