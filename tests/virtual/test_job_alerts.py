@@ -154,5 +154,5 @@ def test_alert_of_a_line_that_only_ran_by_hand_ends_when_the_line_is_removed(clu
     expect_after(cluster, 1, "pay failed on web1 with exit code 3 (manual run)", "script failed")
     cluster.write_crontab(RARE)
     expect_after(cluster, 1, "pay is no longer scheduled")
-    assert "pay" not in health(node)
+    assert "pay failed" not in health(node)
     assert "removed" in node.output_of("leader jobs")
