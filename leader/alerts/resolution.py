@@ -88,7 +88,7 @@ def _awaits_success(job: JobHistory, problem: Problem) -> bool:
     if run := job.find(problem.run):
         return run.state in FAILURE_KINDS and not job.has_succeeded_since(run)
     success = job.last_success
-    return job.failure is not None and (success is None or success.wall_end_ms < problem.at_ms)
+    return job.retained_failure is not None and (success is None or success.wall_end_ms < problem.at_ms)
 
 
 def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:

@@ -89,7 +89,7 @@ def _history_priority(history: JobHistory) -> int:
     # A running job vetoes overlapping runs. As it may yet succeed, it must not displace a failure.
     if history.running:
         return ACTIVE_PRIORITY
-    if history.failure is not None:
+    if history.retained_failure is not None:
         return _FAILING_PRIORITY
     start = history.last_start
     return _LONG_GAP_PRIORITY if start is not None and start.gap_ms > DEFAULT_GAP_MS else _DEFAULT_PRIORITY

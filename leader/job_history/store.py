@@ -218,7 +218,7 @@ class JobHistoryStore:
         # Once the servers have evicted the start too, nothing else would prevent a run within the gap.
         if start is not None and start.gap_ms > max(DEFAULT_GAP_MS, now_ms - start.tick_ms):
             return True
-        return history.failure is not None and not history.is_expired(now_ms)
+        return history.retained_failure is not None and not history.is_expired(now_ms)
 
     def start_within_gap(self, request: JobClaimRequest, called_at: Instant) -> JobHistoryEntry | None:
         """Return the job's last scheduled run if it started too recently to allow another run, or else None.

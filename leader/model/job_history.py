@@ -99,7 +99,7 @@ class JobHistoryEntry(NamedTuple):
         """Whether an operator ended this manual run with Ctrl-C.
 
         A new state or field would be the obvious mark, but released agents reject both. The run's details
-        have the cause, but a history must be trimmed without them, and must then keep the last real failure.
+        have the cause, but they travel separately, and can be evicted.
         So the mark is the exit code: this is the only stopped run that keeps the code of its command.
         """
         return self.state == RunState.STOPPED and self.is_manual and self.code not in (0, STOPPED_EXIT_CODE)
@@ -209,6 +209,18 @@ class JobHistory:
     def failure(self) -> JobHistoryEntry | None:
         """The latest unresolved failure, or None. A later success or an operator's dismissal resolves one."""
         return next(iter(self.unresolved_failures), None)
+
+    @property
+    def retained_failure(self) -> JobHistoryEntry | None:
+        """The run that trimming and eviction protect: `failure`, but with cancelled runs counted too.
+
+        Protecting only a real failure would be better. But older agents take a cancelled run for one, and
+        all releases must keep the same runs. Otherwise each would undo the other's merge, without end.
+        """
+        if not any(run.is_cancelled for run in self.runs):
+            return self.failure
+        failure = replace(self, runs=tuple(run._replace(code=STOPPED_EXIT_CODE) for run in self.runs)).failure
+        return self.find(failure.nonce) if failure else None
 
     @cached_property
     def unresolved_failures(self) -> tuple[JobHistoryEntry, ...]:
@@ -392,9 +404,9 @@ def _trim(history: JobHistory) -> JobHistory:
     ended = sorted(
         (run for run in history.runs if run.state not in (RunState.RUNNING, *SKIP_STATES)), key=_end_order
     )
-    failures = [run for run in ended if run.is_failure]
+    failures = [run for run in ended if run.state in FAILURE_STATES]
     # However old they are, the last start enforces the gap, and the others decide about alerts.
-    kept = {history.last_success, history.last_start, history.failure, *failures[-1:]}
+    kept = {history.last_success, history.last_start, history.retained_failure, *failures[-1:]}
     kept.update(history.running[:MAX_RUNNING_RUNS], skips[:MAX_STORED_RUNS], ended[-MAX_STORED_RUNS:])
     trimmed_ms = max((history.trimmed_ms, *(run.order_ms for run in ended if run not in kept)))
     return replace(history, runs=tuple(run for run in history.runs if run in kept), trimmed_ms=trimmed_ms)

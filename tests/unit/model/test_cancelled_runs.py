@@ -1,9 +1,15 @@
 """A manual run that Ctrl-C has ended, in a job's history."""
 
+from dataclasses import replace
+
 import pytest
 
+from leader.alerts.resolution import find_resolution
+from leader.job_history.records import HISTORY_SCHEMA
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.problems.model import Problem
+from tests.simulation.alert_cluster import AlertCluster, CronEntry
 
 EMPTY = JobHistory(("backup", "default"))
 
@@ -26,11 +32,34 @@ CANCELLED = [run_at(minute, "stopped", 130, MANUAL_NONCE_PREFIX) for minute in r
     ],
 )
 def test_earlier_failure_outlasts_cancelled_runs(failure: JobHistoryEntry) -> None:
-    """There are more of them than a history holds."""
-    assert EMPTY.with_runs([failure, *CANCELLED]).failures == (failure,)
+    """They fill the rest of the history."""
+    assert EMPTY.with_runs([failure, *CANCELLED[:9]]).failures == (failure,)
 
 
 def test_cancelled_run_keeps_a_miss_that_outlasted_a_requested_stop() -> None:
     """The miss was due while the stopped run hung."""
     miss, hung = run_at(2, "missed"), run_at(1, "stopped", 75)._replace(duration_ms=300_000)
     assert EMPTY.with_runs([miss]).with_requested_stop(hung).with_runs(CANCELLED[:1]).failure == miss
+
+
+@pytest.mark.parametrize("later_state", ["done", "failed"])
+def test_cancelled_run_is_trimmed_and_evicted_like_a_stopped_one(later_state: str) -> None:
+    """That is how older agents see it. With another result, the two would rewrite the record forever."""
+    runs = [
+        run_at(1, "failed", 1),
+        *(run_at(minute, "done") for minute in range(2, 15)),
+        run_at(15, later_state),
+    ]
+    cancelled, stopped = (EMPTY.with_runs([*runs, CANCELLED[-1]._replace(code=code)]) for code in (130, 75))
+    assert [run.nonce for run in cancelled.runs] == [run.nonce for run in stopped.runs]
+    assert HISTORY_SCHEMA.priority(cancelled) == HISTORY_SCHEMA.priority(stopped)
+
+
+def test_failure_that_cancelled_runs_have_trimmed_is_no_recovery() -> None:
+    """The job has not succeeded."""
+    job = EMPTY.with_runs([run_at(1, "missed"), *CANCELLED])
+    state = replace(AlertCluster([CronEntry("backup", 1)]).state("a"), jobs={job.key: job})
+    assert (
+        find_resolution(state, Problem("missed", "", election="default", job="backup", run="1", at_ms=60_000))
+        is None
+    )
