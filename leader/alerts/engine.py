@@ -5,18 +5,16 @@ a minute, sends `due` and reports each success to `record_delivery`.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
 
 from leader.alerts.affected_nodes import with_earlier_subjects
 from leader.alerts.clauses import with_ending
 from leader.alerts.current_facts import forecast_of, with_current_facts
-from leader.alerts.held_recoveries import HeldRecoveries, is_announced_failure
+from leader.alerts.held_recoveries import HeldRecoveries
 from leader.alerts.job_alerts import late_start_alerts, overtaken_failure, was_open_for
-from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MuteEntries, MutePolicy
+from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MutePolicy
 from leader.alerts.notification_policy import (
     COMMAND_TIMEOUT_MS,
     Alert,
@@ -33,7 +31,8 @@ from leader.alerts.older_agents import (
     is_of_service,
     raises_for_older_sender,
 )
-from leader.alerts.resolution import find_resolution, is_refuted_failure, is_refuted_miss
+from leader.alerts.resolution import is_refuted_failure, is_refuted_miss
+from leader.alerts.resolver import AlertResolver, isolate_problem
 from leader.alerts.senders import (
     TakeoverTimer,
     awaits_other_recoveries,
@@ -43,57 +42,32 @@ from leader.alerts.senders import (
     plan_outage_senders,
     rank_senders,
 )
-from leader.base.digests import blake2b_digest
+from leader.alerts.tables import AlertTables, SharedAlertEngineState
 from leader.base.durations import HOUR_MS, MINUTE_MS
-from leader.base.immutable import immutable
 from leader.base.steps import Steps
 from leader.cron.ownership import SYSTEM, crontab_owner
-from leader.model.cluster_state import ClusterState, DeliveryFailure
+from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory
 from leader.model.job_status import LateRunOutcome
-from leader.problems.kinds import ALERTED_KINDS, ProblemKind
+from leader.problems.kinds import ProblemKind
 from leader.problems.model import (
-    AlertResolution,
     Problem,
     ProblemReport,
 )
 from leader.problems.problem_rules import find_problems
 from leader.problems.service_problems import service_moves
-from leader.records.model import ReplicatedTable
 
 LATE_START_MINUTES = 5
 """How long the alert about a miss waits for the late start, if that may still come."""
 BOOT_MINUTES = 5
 SETTLE_MINUTES = 1
 """After a start or an outage, the other nodes' runs and inventories take time to arrive."""
-UNDETECTED_KIND_MINUTES = 24 * 60
 BASELINE_KEY = "cluster"
 NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more")
 
 
 FirstSeen = dict[tuple[str, ...], int]
 """The uptime since which each problem has been detected, by problem key."""
-
-
-class SharedAlertEngineState(NamedTuple):
-    """The alerting state that all nodes share. It is persisted, so field changes must be compatible."""
-
-    since_ms: int
-    """Failures that ended before this time, and are resolved, predate notifications."""
-    has_lines: bool = False
-    outage_senders: tuple[str, ...] = ()
-    """The nodes that report a lost majority. They are stored because the registry is then unreadable."""
-
-
-@immutable
-class AlertTables:
-    """The persistent state of alerting."""
-
-    alerts: ReplicatedTable[Alert]
-    baseline: ReplicatedTable[SharedAlertEngineState]
-    delivery_failures: ReplicatedTable[tuple[DeliveryFailure, ...]]
-    """By node. Each node writes only its own record."""
-    mutes: ReplicatedTable[MuteEntries]
 
 
 class AlertEngine:
@@ -110,14 +84,13 @@ class AlertEngine:
         self._receivers = receivers
         self._takeovers = {name: TakeoverTimer(name, command_timeout_ms) for name in receivers}
         self._held = HeldRecoveries()
+        self._resolver = AlertResolver(tables, self._held)
         self._service_keys = ServiceAlertKeys()
         self._first_seen: FirstSeen = {}
         self._awaits_late_start_since: FirstSeen = {}
         """Unlike `_first_seen`, it does not count the time of the job's earlier failures."""
         self._interrupted_since: FirstSeen = {}
         """The same for an interrupted run, even if a later run of its job has succeeded."""
-        self._undetected_since: dict[str, int] = {}
-        """By key, since when no live node has had the rule for an open alert."""
         self._connected_at: int | None = None
         self._reachable_at: int | None = None
         """Since when at least one Redis server has been responding."""
@@ -176,28 +149,31 @@ class AlertEngine:
                 self._time_interruption(problem, previous, uptime_ms)
                 is_due = self._may_raise(state, problem) and self._is_raised(problem, uptime_ms)
                 if is_due and self._reserve_room(problem, open_alerts):
-                    with _isolate(state, problem):
+                    with isolate_problem(state, problem):
                         age_ms = uptime_ms - self._first_seen[problem.key]
                         self.raise_alert(self._continue_alert(state, problem), state.now_ms, age_ms)
                 yield
             self._update_baseline(state, uptime_ms)
-            yield from self._for_each_alert(partial(self._withdraw_refuted_alert, state))
+            yield from self._tables.for_each_alert(partial(self._withdraw_refuted_alert, state))
             if self._tables.baseline.get(BASELINE_KEY) is not None:
                 yield from state.for_active_jobs(
                     partial(self._raise_overtaken_failure, state, previous, uptime_ms)
                 )
-            yield from self._resolve_alerts(state, uptime_ms)
-            yield from self._close_undetected_kinds(state, uptime_ms)
+        if self._receivers and self.is_settled:
+            yield from self._resolver.resolve(
+                state, self._first_seen, partial(self.is_sender, state), uptime_ms
+            )
+            yield from self._resolver.close_undetected_kinds(state, uptime_ms)
 
     def raise_alert(self, problem: Problem, now_ms: int, age_ms: int = 0) -> None:
         """Create or reopen the alert for a problem that began `age_ms` ago."""
-        alert = self._find(problem)
+        alert = self._tables.find(problem)
         if alert is not None and problem.run == alert.problem.run and problem.kind == ProblemKind.MISSED:
             # The cause may have been repaired since. A write for each new forecast could undo a delivery.
             problem = alert.problem
         if alert is not None and not alert.resolution and problem.kind == ProblemKind.UNDELIVERED:
             return  # its message has an age, and a write at each check could undo another node's delivery
-        self._put(alert.reopened(problem, now_ms) if alert else Alert(problem, now_ms - age_ms))
+        self._tables.put(alert.reopened(problem, now_ms) if alert else Alert(problem, now_ms - age_ms))
 
     def due(self, state: ClusterState, receiver: str, uptime_ms: int) -> Steps[list[Notification]]:
         """Return the notifications that this node must send to `receiver` now.
@@ -221,7 +197,7 @@ class AlertEngine:
             if effect is MuteEffect.HOLD:
                 return
             if is_joint := has_joint_recovery(state, alert):
-                reports = (self._find(replace(alert.problem, node=node)) for node in state.notifiers)
+                reports = (self._tables.find(replace(alert.problem, node=node)) for node in state.notifiers)
                 if awaits_other_recoveries(alert, reports, state.now_ms):
                     return
             if effect is MuteEffect.COUNT:
@@ -233,7 +209,7 @@ class AlertEngine:
             elif before and self._may_take_over(state, alert, receiver):
                 by_senders_before.setdefault(before, []).append(alert)
 
-        yield from self._for_each_alert(assign)
+        yield from self._tables.for_each_alert(assign)
         waiting = (
             (notification, len(senders))
             for senders, alerts in by_senders_before.items()
@@ -255,7 +231,7 @@ class AlertEngine:
         Each alert is read again first, because it may have changed during the delivery.
         """
         for sent, _, is_final, *_ in notifications:
-            alert = self._find(sent.problem) or sent
+            alert = self._tables.find(sent.problem) or sent
             if alert.episode < sent.episode:
                 alert = sent  # it was withdrawn too late, so the receiver needs a recovery
             elif is_final and sent.is_healed and alert.episode == sent.episode and not alert.resolution:
@@ -264,23 +240,7 @@ class AlertEngine:
                 next_episode = replace(alert, episode=alert.episode + 1, is_flapping=True)
                 alert = replace(sent, deliveries=alert.deliveries) if is_same_run else next_episode
             delivery = AlertDeliveryRecord(sent.episode, sent.problem.run, is_final, now_ms)
-            self._put(alert.delivered(receiver, delivery, self._receivers))
-            yield
-
-    def _find(self, problem: Problem) -> Alert | None:
-        return self._tables.alerts.get(alert_key(problem))
-
-    def _put(self, alert: Alert) -> None:
-        self._tables.alerts.put(alert_key(alert.problem), alert)
-
-    def _for_each_alert(self, function: Callable[[Alert], None]) -> Steps[None]:
-        """Call `function` with each alert of a kind that this node detects."""
-        for key in tuple(self._tables.alerts):
-            # A delivery may be recorded between two steps, so each alert is read in its own step.
-            alert = self._tables.alerts.get(key)
-            # Under another key, its delivery would never be recorded.
-            if alert is not None and alert.problem.kind in ALERTED_KINDS and key == alert_key(alert.problem):
-                function(alert)
+            self._tables.put(alert.delivered(receiver, delivery, self._receivers))
             yield
 
     def _alertable_problems(self, state: ClusterState, of_jobs: Sequence[Problem]) -> Iterator[Problem]:
@@ -292,7 +252,7 @@ class AlertEngine:
             yield NO_JOBS
 
     def _continue_alert(self, state: ClusterState, problem: Problem) -> Problem:
-        alert = self._find(problem) if problem.nodes else None
+        alert = self._tables.find(problem) if problem.nodes else None
         return (
             with_earlier_subjects(state, problem, alert.problem)
             if alert and not alert.resolution
@@ -306,12 +266,12 @@ class AlertEngine:
             state, problem, self._sender_order(state, problem)
         ):
             return False
-        alert = self._find(problem)  # rewriting an open alert could undo the sender's delivery
+        alert = self._tables.find(problem)  # rewriting an open alert could undo the sender's delivery
         return alert is None or alert.resolution is not None
 
     def _reserve_room(self, problem: Problem, open_alerts: Counter[str]) -> bool:
         """Count a problem's alert as open, and return whether its kind stays within `max_alerts`."""
-        alert, limit = self._find(problem), problem.properties.max_alerts
+        alert, limit = self._tables.find(problem), problem.properties.max_alerts
         if limit is None or (alert is not None and not alert.is_closed):
             return True
         open_alerts[problem.kind] += 1
@@ -325,7 +285,7 @@ class AlertEngine:
         # Neither an open alert nor an earlier failure shortens the time that a silent node has to return.
         if problem.key in self._interrupted_since:
             return _has_lasted(minutes, self._interrupted_since[problem.key], uptime_ms)
-        alert = self._find(problem)
+        alert = self._tables.find(problem)
         if alert is not None and not alert.is_closed and not problem.properties.is_event:
             return True
         if problem.properties.is_outage and not _has_lasted(BOOT_MINUTES, 0, uptime_ms):
@@ -337,7 +297,7 @@ class AlertEngine:
         node = state.view.node
         if problem.kind == ProblemKind.NO_MAJORITY and problem.node == node:
             baseline = self._tables.baseline.get(BASELINE_KEY)
-            alert = self._find(problem)
+            alert = self._tables.find(problem)
             planned = baseline.outage_senders if baseline else choose_outage_senders(state.notifiers)
             is_open = alert is not None and not alert.is_closed
             return is_open or node in current_outage_senders(state, planned, self._reachable_ms)
@@ -402,9 +362,11 @@ class AlertEngine:
         inventories = (node.inventory for node in state.inventories.values() if node.inventory)
         for key in {key for inventory in inventories for key in inventory.catch_up_jobs} & state.jobs.keys():
             with state.isolate_job(key):
-                for alert in late_start_alerts(state, state.jobs[key], self._find, self._baseline_ms()):
+                for alert in late_start_alerts(
+                    state, state.jobs[key], self._tables.find, self._baseline_ms()
+                ):
                     if self.is_sender(state, alert.problem):
-                        self._put(alert)
+                        self._tables.put(alert)
             yield
 
     def _migrate_service_alerts(self, state: ClusterState) -> None:
@@ -414,21 +376,23 @@ class AlertEngine:
             if not each.is_closed and is_of_service(each.problem)
         )
         for alert in sorted(alerts, key=lambda alert: alert.problem.subject):
-            if alert is self._find(alert.problem) and self.is_sender(state, for_one_service(alert.problem)):
-                for changed in self._service_keys.migrate(alert, self._find, state.now_ms):
-                    self._put(changed)
+            if alert is self._tables.find(alert.problem) and self.is_sender(
+                state, for_one_service(alert.problem)
+            ):
+                for changed in self._service_keys.migrate(alert, self._tables.find, state.now_ms):
+                    self._tables.put(changed)
 
     def _report_service_moves(self, state: ClusterState) -> None:
         for move in self._service_keys.apply(service_moves(state)):
-            earlier = filter(None, map(self._find, (for_one_service(move), for_all_services(move))))
+            earlier = filter(None, map(self._tables.find, (for_one_service(move), for_all_services(move))))
             # An alert that was open at or after the failure has told of it, and of the recovery.
             is_new = all(
                 each.is_closed and max(each.raised_ms, each.resolved_ms) < move.at_ms for each in earlier
             )
             if is_new and self.is_sender(state, move):
-                last = self._find(move)
+                last = self._tables.find(move)
                 alert = last.reopened(move, state.now_ms) if last else Alert(move, move.at_ms)
-                self._put(replace(alert, raised_ms=move.at_ms))
+                self._tables.put(replace(alert, raised_ms=move.at_ms))
 
     def _time_interruption(self, problem: Problem, previous: FirstSeen, uptime_ms: int) -> None:
         if problem.kind == ProblemKind.INTERRUPTED:
@@ -437,17 +401,17 @@ class AlertEngine:
     def _raise_overtaken_failure(
         self, state: ClusterState, previous: FirstSeen, uptime_ms: int, job: JobHistory
     ) -> None:
-        failure = overtaken_failure(state, job, self._find, self._baseline_ms())
+        failure = overtaken_failure(state, job, self._tables.find, self._baseline_ms())
         if failure is None:
             return
         self._time_interruption(failure, previous, uptime_ms)
         since_ms = self._interrupted_since.get(failure.key)
         if not self.is_sender(state, failure):
             return
-        alert = self._find(failure)
+        alert = self._tables.find(failure)
         if alert is not None and was_open_for(alert, failure, state.now_ms):
             # A new alarm would replace the recovery. The run is stored, or an older sender would raise one.
-            self._put(replace(alert, problem=failure))
+            self._tables.put(replace(alert, problem=failure))
         elif since_ms is None or self._is_raised(failure, uptime_ms):
             self.raise_alert(failure, state.now_ms, uptime_ms - _since(since_ms, uptime_ms))
 
@@ -459,56 +423,10 @@ class AlertEngine:
         """Close an unsent alert about a run that is no problem after all."""
         if not alert.is_unsent or alert.problem.key in self._first_seen:
             return
-        with _isolate(state, alert.problem):
+        with isolate_problem(state, alert.problem):
             is_refuted = is_refuted_miss(state, alert.problem) or is_refuted_failure(state, alert.problem)
             if is_refuted and self.is_sender(state, alert.problem):
-                self._put(alert.withdrawn(self._baseline_ms()))
-
-    def _close_undetected_kinds(self, state: ClusterState, uptime_ms: int) -> Steps[None]:
-        """Close the alerts that a newer release has left behind, as after a downgrade.
-
-        Nobody knows whether their problems have ended, so no notification is sent.
-        """
-        previous, self._undetected_since = self._undetected_since, {}
-        kinds = set[str](ALERTED_KINDS).union(*(state.alert_kinds.get(node, ()) for node in state.alive))
-        for key in tuple(self._tables.alerts) if self.is_settled else ():
-            alert = self._tables.alerts.get(key)
-            if alert is not None and not alert.is_closed and alert.problem.kind not in kinds:
-                since_ms = self._undetected_since[key] = previous.get(key, uptime_ms)
-                if _has_lasted(UNDETECTED_KIND_MINUTES, since_ms, uptime_ms):
-                    self._tables.alerts.put(key, alert.closed_silently(state.now_ms))
-            yield
-
-    def _resolve_alerts(self, state: ClusterState, uptime_ms: int) -> Steps[None]:
-        recovered, ongoing = list[Alert](), list[Alert]()
-
-        def resolve_or_collect(alert: Alert) -> None:
-            if alert.resolution or alert.problem.properties.is_event:
-                return
-            if alert.problem.key in self._first_seen:
-                ongoing.append(alert)
-            elif self.is_settled and self.is_sender(state, alert.problem):
-                with _isolate(state, alert.problem):
-                    resolution = find_resolution(state, alert.problem)
-                    if resolution is AlertResolution.RECOVERED and is_announced_failure(alert):
-                        recovered.append(alert)
-                    elif resolution:
-                        self._put(alert.resolved(resolution, state.now_ms))
-
-        yield from self._for_each_alert(resolve_or_collect)
-        if (yield from self._held.must_wait(state, recovered, ongoing, uptime_ms)):
-            return
-        for listed in recovered:
-            with _isolate(state, listed.problem):
-                # It is read again, because a delivery may have been recorded since.
-                if alert := self._find(listed.problem):
-                    self._put(alert.resolved(AlertResolution.RECOVERED, state.now_ms))
-            yield
-
-
-def alert_key(problem: Problem) -> str:
-    """Return the hash under which a problem's alert is stored; it is the same if the problem recurs."""
-    return blake2b_digest(ascii("\0".join(problem.key)).encode(), 12).hex()
+                self._tables.put(alert.withdrawn(self._baseline_ms()))
 
 
 def _is_alertable(state: ClusterState, problem: Problem) -> bool:
@@ -522,11 +440,6 @@ def _is_alertable(state: ClusterState, problem: Problem) -> bool:
 def _may_start_late(state: ClusterState, problem: Problem) -> bool:
     forecast = forecast_of(state, problem)
     return forecast is not None and forecast.outcome != LateRunOutcome.STAYS_MISSED
-
-
-def _isolate(state: ClusterState, problem: Problem) -> AbstractContextManager[None]:
-    """Return a context that confines an exception to the problem's job, if it has one."""
-    return state.isolate_job((problem.job, problem.election)) if problem.job else nullcontext()
 
 
 def _since(began_ms: int | None, uptime_ms: int) -> int:

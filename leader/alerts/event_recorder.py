@@ -1,7 +1,7 @@
 """Alerts for events, which happen once and cannot be detected again later."""
 
-from leader.alerts.engine import alert_key
 from leader.alerts.notification_policy import Alert
+from leader.alerts.tables import alert_key
 from leader.base import clock
 from leader.base.event_bus import AgentEvent
 from leader.base.fault_log import FaultLog

@@ -1,18 +1,16 @@
 """The alerts about jobs that no current problem shows: late starts, and failures that are already over."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.alerts.notification_policy import Alert
 from leader.alerts.resolution import is_refuted_miss
+from leader.alerts.tables import AlertLookup
 from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory
 from leader.problems.job_problems import current_failure, failure_problem, is_reportable, late_start_event
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind
 from leader.problems.model import Problem
-
-AlertLookup = Callable[[Problem], Alert | None]
-"""Returns the stored alert with a problem's key."""
 
 
 def late_start_alerts(

@@ -9,10 +9,10 @@ They share the table `AlertTable.CURRENT`, and a new kind needs nothing here.
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from leader.alerts.job_alerts import AlertLookup
 from leader.alerts.notification_policy import Alert
+from leader.alerts.tables import AlertLookup
 from leader.model.cluster_state import ClusterState
-from leader.model.job_history import UNCALLED_NONCE_PREFIX
+from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.problems.kinds import FAILURE_KINDS, AlertTable, ProblemKind, ProblemVariant
 from leader.problems.model import Problem
 
@@ -45,6 +45,16 @@ def raises_for_older_sender(state: ClusterState, problem: Problem, senders: Sequ
     """
     current = [node for node in senders if node not in state.older_features]
     return problem.variant == ProblemVariant.RUNNING_SPARES and current[:1] == [state.view.node]
+
+
+def is_kept_by_older_sender(state: ClusterState, job: JobHistory) -> bool:
+    """Return whether a sender of 0.5 or earlier would raise the alert of a removed job again.
+
+    It takes a job that has only run by hand for one that a script starts, which is removed only by expiry.
+    """
+    has_older_sender = any(node in state.older_features for node in state.notifiers)
+    is_failing = job.failure is not None and not job.is_expired(state.now_ms)
+    return has_older_sender and is_failing and all(run.is_manual for run in job.runs)
 
 
 def is_of_service(problem: Problem) -> bool:

@@ -8,10 +8,10 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from leader.alerts.engine import AlertTables, SharedAlertEngineState
 from leader.alerts.mute_policy import MuteEntries
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord
 from leader.alerts.older_agents import for_all_services
+from leader.alerts.tables import AlertTables, SharedAlertEngineState
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.sanitize import printable
 from leader.base.validators import clamp_int, require_name

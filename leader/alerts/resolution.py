@@ -1,6 +1,7 @@
 """The rules that decide whether, and how, an alert's problem has ended."""
 
 from leader.alerts.affected_nodes import departed_nodes, unchecked_nodes
+from leader.alerts.older_agents import is_kept_by_older_sender
 from leader.model.cluster_state import ClusterState
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
@@ -59,21 +60,11 @@ def _find_job_resolution(state: ClusterState, problem: Problem) -> AlertResoluti
     if _may_be_evicted(state, problem):
         return None
     job = state.jobs.get((problem.job, problem.election))
-    if job is None or (state.is_removed(job) and not _is_kept_by_older_sender(state, job)):
+    if job is None or (state.is_removed(job) and not is_kept_by_older_sender(state, job)):
         return AlertResolution.REMOVED
     if _is_cleared(job, problem):
         return AlertResolution.CLEARED
     return None if _awaits_success(job, problem) else AlertResolution.RECOVERED
-
-
-def _is_kept_by_older_sender(state: ClusterState, job: JobHistory) -> bool:
-    """Return whether a sender of 0.5 or earlier would raise the alert of a removed job again.
-
-    It takes a job that has only run by hand for one that a script starts, which is removed only by expiry.
-    """
-    has_older_sender = any(node in state.older_features for node in state.notifiers)
-    is_failing = job.failure is not None and not job.is_expired(state.now_ms)
-    return has_older_sender and is_failing and all(run.is_manual for run in job.runs)
 
 
 def _awaits_success(job: JobHistory, problem: Problem) -> bool:

@@ -7,12 +7,13 @@ from typing import Protocol
 
 from leader import __version__
 from leader.alerts import notifications
-from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
+from leader.alerts.engine import SETTLE_MINUTES, AlertEngine
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import MAX_FAILURES_PER_NODE
 from leader.alerts.summary import format_summary
+from leader.alerts.tables import AlertTables
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_MS, SECOND_NS
 from leader.base.fault_log import FaultLog

@@ -9,9 +9,10 @@ from dataclasses import dataclass, field, fields, replace
 from functools import cache
 from typing import Any, NamedTuple
 
-from leader.alerts.engine import AlertEngine, AlertTables
+from leader.alerts.engine import AlertEngine
 from leader.alerts.notification_policy import Notification
 from leader.alerts.summary import format_summary
+from leader.alerts.tables import AlertTables
 from leader.base.clock import utc_iso
 from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView

@@ -9,8 +9,8 @@ import pytest
 
 from leader.agent.descriptors import FILES_PER_INSTANCE, RESERVED_FILES, connection_limits
 from leader.alerts import records as alert_records
-from leader.alerts.engine import alert_key
 from leader.alerts.records import ALERT_SCHEMAS
+from leader.alerts.tables import alert_key
 from leader.base.capacity import MAX_JOBS, MAX_LINES, MAX_SHARED_RECORDS
 from leader.base.clock import wall_ms
 from leader.base.open_file_limit import MAX_USEFUL_FILES

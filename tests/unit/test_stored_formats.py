@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from leader.alerts.engine import alert_key
 from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import (
@@ -26,6 +25,7 @@ from leader.alerts.records import (
     V4_ALERT_SCHEMA,
 )
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
+from leader.alerts.tables import alert_key
 from leader.base import clock
 from leader.base.durations import DAY_MS, HOUR_MS, MILLISECOND_NS, MINUTE_MS
 from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA

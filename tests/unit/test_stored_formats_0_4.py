@@ -5,10 +5,10 @@
 
 import pytest
 
-from leader.alerts.engine import alert_key
 from leader.alerts.mute_policy import MUTE_KEY
 from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.records import V3_ALERT_SCHEMA
+from leader.alerts.tables import alert_key
 from leader.base.durations import DAY_MS
 from leader.base.steps import run_at_once
 from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.alerts.engine import alert_key
 from leader.alerts.records import V4_ALERT_SCHEMA
+from leader.alerts.tables import alert_key
 from leader.inventory.cron_table_file import open_cron_table_file
 from leader.inventory.crontab_versions import CrontabVersions
 from leader.inventory.reload_tracker import CronReloadTracker, CronTableState

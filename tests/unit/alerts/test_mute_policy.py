@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.delivery import DeliveryAttempts
-from leader.alerts.engine import alert_key
 from leader.alerts.messages import MAX_SHORT_TEXT_BYTES, AlertMessage
 from leader.alerts.mute_policy import MUTE_KEY, MuteEntry, merge_mutes
 from leader.alerts.notification_policy import Alert
+from leader.alerts.tables import alert_key
 from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.model.mutes import Mute
 from leader.problems.kinds import ProblemKind

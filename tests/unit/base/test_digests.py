@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from leader.alerts.engine import alert_key
 from leader.alerts.notifications import AlertCommandRunner
+from leader.alerts.tables import alert_key
 from leader.base import digests
 from leader.base.digests import blake2b_digest
 from leader.election.wire import registration_digest
