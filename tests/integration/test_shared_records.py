@@ -93,7 +93,7 @@ async def test_stale_file_does_not_override_a_newer_record_on_empty_servers(
     for index in range(3):
         quorum.flush(index)
     stale_store, stale = open_store("b")
-    assert (stale["key"], stale_store.problem) == ("old", "")
+    assert (stale["key"], str(stale_store.problem)) == ("old", "")
     assert await stale_store.wait_replicated(WAIT_TIMEOUT_S)
     store.request_sync()
     await eventually(lambda: stale["key"] == table["key"] == "new")
@@ -164,7 +164,7 @@ async def test_corrupt_file_is_reported_and_replaced(open_store: OpenStore, tmp_
     open_store("a")[1].put("key", "value")
     (tmp_path / "b").write_bytes(bytes(range(256)))
     store, _ = open_store("b")
-    assert "corrupt" in store.problem
+    assert "corrupt" in str(store.problem)
     await eventually(lambda: (tmp_path / "b").read_bytes().startswith(b"notes/key"))
 
 
