@@ -132,7 +132,7 @@ class AlertEngine:
                 awaiting.append(problem.key)
             yield
         self._first_seen = {key: self._first_seen.get(key, uptime_ms) for key in problems}
-        self._held.update(self._first_seen.keys(), uptime_ms)
+        self._held.update(self._first_seen, uptime_ms)
         self._awaits_late_start_since = {
             key: self._awaits_late_start_since.get(key, uptime_ms) for key in awaiting
         }

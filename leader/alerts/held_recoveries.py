@@ -6,7 +6,7 @@ delivery, and send the recovery itself. So the alert stays open instead, which e
 If the job fails again meanwhile, the receiver needs no new alarm either.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 
 from leader.alerts.notification_policy import Alert
 from leader.base.durations import MINUTE_MS
@@ -33,10 +33,10 @@ class HeldRecoveries:
     def __init__(self) -> None:
         self._deadlines: dict[tuple[str, ...], int] = {}
         """By problem key, the uptime at which its wait ends. After a restart, no earlier recovery waits."""
-        self._detected: Collection[tuple[str, ...]] = ()
+        self._detected: Mapping[tuple[str, ...], int] = {}
 
-    def update(self, detected: Collection[tuple[str, ...]], uptime_ms: int) -> None:
-        """Note the keys of the current problems."""
+    def update(self, detected: Mapping[tuple[str, ...], int], uptime_ms: int) -> None:
+        """Note the current problems. `detected` has the uptime at which each began, by its key."""
         deadlines = self._deadlines | dict.fromkeys(self._detected, uptime_ms + MAX_HOLD_MS)
         self._deadlines = {key: at for key, at in deadlines.items() if at > uptime_ms and key not in detected}
         self._detected = detected
@@ -52,15 +52,15 @@ class HeldRecoveries:
 
         `ongoing` are the alerts whose problems still exist.
         """
-        left_ms = (
-            min((self._deadlines.get(alert.problem.key, 0) for alert in recovered), default=0) - uptime_ms
-        )
+        deadlines = [self._deadlines.get(alert.problem.key, 0) for alert in recovered]
+        left_ms = min(deadlines, default=0) - uptime_ms
         if left_ms <= 0:
             return False
-        awaited_minutes = set()
+        awaited_minutes, last_recovery_ms = set(), max(deadlines) - MAX_HOLD_MS
         for alert in (each for each in ongoing if each.problem.kind in FAILURE_KINDS):
+            has_overlapped = self._detected[alert.problem.key] < last_recovery_ms
             with state.isolate_job((alert.problem.job, alert.problem.election)):
-                if _may_recover(state, alert.problem, state.now_ms + left_ms):
+                if has_overlapped and _may_recover(state, alert.problem, state.now_ms + left_ms):
                     awaited_minutes.add(alert.raised_ms // MINUTE_MS)
             yield
         return all(

@@ -101,7 +101,7 @@ def test_healthy_cluster_stays_healthy_during_and_after_upgrade(name: str, tmp_p
             assert leader.run("once", "timer", "--", "true").code == 0
         paused = followers[0] if deployment.has_paused_spare else None
         if paused:
-            assert paused.run("pause").code == 0
+            assert paused.run("pause", "--for", "1h").code == 0
         assert_healthy(cluster, paused, 0)
 
         for node in (*followers, leader):

@@ -53,6 +53,15 @@ def test_recovery_does_not_wait_for_an_old_failure():
     assert sent(cluster, 2) == ["recovered"]
 
 
+def test_recovery_does_not_wait_for_a_job_that_fails_only_afterwards():
+    """The two were never failing at the same time."""
+    cluster = AlertCluster([SYNC, CronEntry("mail", 1)])
+    cluster.results = {"sync": "failed"}
+    cluster.run(3)
+    cluster.results = {"mail": "failed"}
+    assert sent(cluster, 2) == ["failed", "recovered"]
+
+
 def test_held_recovery_gets_no_reminder():
     """The job that still fails gets its own."""
     cluster = after_outage(minutes=55)
