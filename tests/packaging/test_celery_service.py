@@ -102,8 +102,18 @@ class CeleryCluster:
 
     def wait_for(self, condition: Callable[[], object], description: str) -> None:
         """Poll a condition. A failure includes the alerts and the logs."""
-        try:
+        with self._showing_logs():
             until(condition, description, TIMEOUT_S, poll_s=POLL_S)
+
+    def expect_silence(self, earlier: list[str]) -> None:
+        """Check for a while that no alert has followed the earlier ones."""
+        with self._showing_logs():
+            always(lambda: self.alerts() == earlier, "no alert is sent", SILENCE_S)
+
+    @contextmanager
+    def _showing_logs(self) -> Iterator[None]:
+        try:
+            yield
         except AssertionError as error:
             logs = (node.log(unit) for node in self.nodes for unit in ("leader", "worker"))
             error.add_note("\n".join([*self.alerts(), *logs]))
@@ -184,7 +194,7 @@ def test_reboot_without_a_drain_loses_no_task_and_no_run_and_sends_no_alert(clus
         with cluster.running_task() as leader:
             leader.reboot()
         cluster.wait_for_status(leader, "; waiting on " + cluster.followers())
-        always(lambda: cluster.alerts() == alerts, "no alert is sent", SILENCE_S)
+        cluster.expect_silence(alerts)
     assert len(minutes) >= 3
     for node in cluster.nodes:
         node.do("leader health")
@@ -216,7 +226,7 @@ def test_patch_day_loses_no_task_and_no_run_and_sends_no_alert(cluster: CeleryCl
         assert "LEADER OK" in type_on(node, unmute)
     assert (first.shared / "ended").exists()
     assert len(minutes) >= 4
-    always(lambda: cluster.alerts() == alerts, "no alert is sent", SILENCE_S)
+    cluster.expect_silence(alerts)
     for node in cluster.nodes:
         node.do("leader health")
 
