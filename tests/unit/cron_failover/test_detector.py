@@ -101,6 +101,19 @@ def test_waiting_call_counts_after_a_cron_restart(detector: CronReadinessDetecto
     assert (observe(detector, 76, 76), detector.callers) == (CronReadiness.SILENT, {"b"})
 
 
+def test_next_check_follows_the_earliest_of_several_waiting_calls(detector: CronReadinessDetector) -> None:
+    """A later caller must not delay the hand-over, or the first one may stop waiting before it."""
+    observe(detector, 1, 61)
+    detector.on_cron_restarted(START_MS + 62_000)
+    observe(detector, 62, 72)
+    later = CallAnnouncement("c", "default", (WaitingCall("job", START_MS + 64_000),))
+    assert detector.on_announcement(later, replace(READY, node="c"), 72 * SECOND_NS, START_MS + 72_000)
+    assert announce(detector, WaitingCall("job", START_MS + 61_000), 72)
+    assert observe(detector, 73, 75) is CronReadiness.READY
+    assert detector.next_check_at(75 * SECOND_NS, START_MS + 75_000) == 76 * SECOND_NS
+    assert (observe(detector, 76, 76), detector.callers) == (CronReadiness.SILENT, {"b", "c"})
+
+
 def test_forged_calls_are_not_stored(detector: CronReadinessDetector) -> None:
     """They name other times, unknown jobs or shared runs that never happened. A repetition adds nothing."""
     observe(detector, 1, 72)
