@@ -40,6 +40,9 @@ class AlertReceiver:
         for machine in machines:
             (self._directory / f"refuses-{machine.name}").touch()
 
+    def refuses(self, machine) -> bool:
+        return (self._directory / f"refuses-{machine.name}").exists()
+
     def repair(self) -> None:
         for marker in self._directory.glob("refuses-*"):
             marker.unlink()

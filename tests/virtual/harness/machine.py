@@ -46,6 +46,8 @@ class Machine:
         """The `leader run` of each installed service. It starts again at a boot."""
         self.cron = Cron(self)
         self.is_on, self.is_disk_full = True, False
+        self.is_paused, self.pause_duration = False, ""
+        """What the test has asked for with `pause`."""
         self.boot_id = self.loop.random.randbytes(16).hex()
         self.ctimes_ns: dict[tuple[int, int], int] = {}
         self._booted_ns = self.loop.now_ns - INITIAL_UPTIME_NS
@@ -144,6 +146,15 @@ class Machine:
         old.signal(signal.SIGHUP)
         self.cluster.wait_for(lambda: self.agent is not old, step_s=0.1)
         self.cluster.wait(seconds=shell.PYTHON_START_S + 0.1)
+
+    def pause(self, duration: str = "") -> None:
+        """Run `leader pause`, with `--for` if there is a duration. It must last until `resume`."""
+        self.output_of(f"leader pause --for {duration}" if duration else "leader pause")
+        self.is_paused, self.pause_duration = True, duration
+
+    def resume(self) -> None:
+        self.output_of("leader resume")
+        self.is_paused, self.pause_duration = False, ""
 
     # Services, in the default election.
 

@@ -36,6 +36,18 @@ class RedisServer:
         self._clock_us = 0
         self._connect()
 
+    @property
+    def accepts_clients(self) -> bool:
+        """Whether the server runs, and has a free client slot."""
+        if not self._control:
+            return False
+        max_clients = int(self.execute("CONFIG", "GET", "maxclients").split()[-1])
+        return self.execute("CLIENT", "LIST").count(" name=") < max_clients
+
+    @property
+    def is_empty(self) -> bool:
+        return int(self.execute("DBSIZE").removeprefix(":")) <= 1  # the virtual clock is one key
+
     def kill(self) -> None:
         """Kill the server, so that connections are refused."""
         self._servers.kill(self._index)
