@@ -114,6 +114,7 @@ SERVICE_MUTANTS = {
         "if successor and self.proposal is None:",
         "if False:",
     ),
+    "a false alarm": ("leader/problems/service_problems.py", "and own.is_down]", "and own.is_stable]"),
 }
 """By the words of a fault, a bug that causes it when the service fails on the leader."""
 
@@ -133,59 +134,123 @@ def _break_on_the_leader(cluster, _repair):
     cluster.daemon().broken_on = {cluster.leader()}
 
 
+@pytest.mark.slow
+def test_service_row_detects_a_recovery_before_the_repair(cluster):
+    """The mutant words an open alert as one that has ended."""
+    row = SERVICE_ROWS["fails_everywhere"]
+    with mutated("leader/alerts/messages.py", "if resolution is None or not (", "if problem.job and not ("):
+        faults = play_service_row(cluster, row, SERVICE_SETUPS["plain"], TIMINGS["short"])
+    assert any("before the repair" in text for text in faults), faults
+
+
 UNALERTED_JOBS = (
     "leader/alerts/engine.py",
-    "and problem.kind not in consequences:",
-    "and problem.kind not in consequences and not problem.job:",
+    "and not is_consequence",
+    "and not is_consequence and not problem.job",
 )
-MUTANTS = {
-    Rule.REPEATED: (
+MUTANTS = [
+    (
+        Rule.REPEATED,
         "stopped_cron:follower:short",
         "leader/fastpath.py",
         "message)\n    return code",
         "message)\n    return code if arguments else 0",
     ),
-    Rule.UNREPORTED: ("stopped_cron:all:short", *UNALERTED_JOBS),
-    Rule.OK_WITHOUT_JOBS: (
+    (Rule.UNREPORTED, "stopped_cron:all:short", *UNALERTED_JOBS),
+    (
+        Rule.OK_WITHOUT_JOBS,
         "stopped_cron:all:long",
         "leader/problems/problem_rules.py",
         "return [\n        *_leadership(",
         "return [] and [*_leadership(",
     ),
-    Rule.JOB_SHOWN_FINE: (
+    (
+        Rule.JOB_SHOWN_FINE,
         "crontab_typo:all:short",
         "leader/cron/file_scan.py",
         "return _as_ignored(scan, [*lines, *unguarded], malformed)",
         "return scan",
     ),
-    Rule.OK_WITHOUT_ALERTS: ("stopped_cron:follower:long", *UNALERTED_JOBS),
-    Rule.OK_WITHOUT_SPARE: (
+    (Rule.OK_WITHOUT_ALERTS, "stopped_cron:follower:long", *UNALERTED_JOBS),
+    (
+        Rule.OK_WITHOUT_SPARE,
         "stopped_agent:followers:long",
         "leader/problems/spare_leader.py",
-        "if not last or",
-        "if last or not last or",
+        "if len(able) != 1:",
+        "if True:",
     ),
-    Rule.NO_RECOVERY: (
+    (
+        Rule.NO_RECOVERY,
         "stopped_cron:follower:long",
         "leader/alerts/notification_policy.py",
         "return None if last.is_final else",
         "return None if last else",
     ),
-    Rule.EXTRA_RECOVERY: (
+    (
+        Rule.EXTRA_RECOVERY,
         "stopped_cron:follower:long",
         "leader/alerts/notification_policy.py",
-        "return Notification(alert, reports_problem=True, is_final=is_over)",
+        "return Notification(alert, reports_problem=True, is_final=has_ended)",
         "return Notification(alert, reports_problem=False, is_final=True) if is_over else None",
     ),
-}
-"""By rule, an accident and a bug that breaks the rule in it."""
+    (
+        Rule.OK_WITHOUT_SPARE,
+        "forgotten_pause:followers:long",
+        "leader/problems/spare_leader.py",
+        "(has_endless_pause or ",
+        "(",
+    ),
+    (
+        Rule.OK_WITHOUT_SPARE,
+        "failing_health_check:followers:long",
+        "leader/problems/spare_leader.py",
+        " or unable.unhealthy or ",
+        " or ",
+    ),
+    (
+        Rule.FALSE_ALARM,
+        "timed_pause:followers:long",
+        "leader/problems/spare_leader.py",
+        "(has_endless_pause or ",
+        "(unable.paused or ",
+    ),
+    (
+        Rule.FALSE_ALARM,
+        "dated_crontab_copy:all:long",
+        "leader/cron/scanner.py",
+        " if scan.name not in copies]",
+        "]",
+    ),
+    (
+        Rule.EARLY_RECOVERY,
+        "reboot_with_crontab_fault:follower:long",
+        "leader/alerts/resolution.py",
+        " or unchecked_nodes(state, problem):",
+        ":",
+    ),
+    (
+        Rule.TOO_MANY_NOTIFICATIONS,
+        "stopped_cron:all:long",
+        "leader/alerts/notification_policy.py",
+        " and has_elapsed(REPEAT_MINUTES, last.at_ms, now_ms):",
+        ":",
+    ),
+    (
+        Rule.NOT_OK_AFTER_REPAIR,
+        "refused_configuration:follower:short",
+        "leader/agent/service.py",
+        "is_config_refused = is_refused",
+        "is_config_refused |= is_refused",
+    ),
+]
+"""A rule, an accident, and a bug that breaks the rule in that accident."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rule", MUTANTS, ids=lambda rule: rule.name)
-def test_checker_detects_a_mutant(cluster, rule):
+@pytest.mark.parametrize("row", MUTANTS, ids=lambda row: f"{row[0].name}:{row[1]}")
+def test_checker_detects_a_mutant(cluster, row):
     """A rule that never fires would prove nothing."""
-    case_name, *mutant = MUTANTS[rule]
+    rule, case_name, *mutant = row
     accident, target, timing = case_name.split(":")
     with mutated(*mutant):
         violations = play_accidents(cluster, {accident: Target(target)}, TIMINGS[timing])

@@ -3,8 +3,12 @@
 1. No guarded run starts twice.
 2. Each due run starts once and succeeds, or an alert names its job. After the repair, jobs start again.
 3. While jobs cannot start, alerts cannot be sent, or no node could take over, the verdict is not OK for
-   longer than the documented delay, and no such job is shown as fine.
+   longer than the documented delay, and no such job is shown as fine. A node is no spare if it is
+   unhealthy, or paused without `--for`.
 4. Each alarm whose problem has ended gets one recovery. Events have none.
+5. An alarm is sent only if its problem exists, and a recovery only after the repair.
+6. An accident sends no more notifications than its row states.
+7. After the repair, the verdict returns to OK.
 
 Every exception is a hole in the promise, so it quotes its line of `promises.md`.
 """
@@ -17,14 +21,15 @@ from enum import StrEnum
 
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
-from tests.virtual.accidents.notifications import AlarmLog
+from tests.virtual.accidents.faults import Fault, FaultLog, is_candidate
+from tests.virtual.accidents.notifications import ALERT_DELAY_MS, AlarmLog
+from tests.virtual.accidents.truth import NotificationChecker
 from tests.virtual.accidents.workload import CANARY, IS_LEADER_JOB, JOBS, due_times_ms, last_due_ms
 
 MISSED_DELAY_MS = 2 * MINUTE_MS + 30 * SECOND_MS
 """A run that no node called is missed after two minutes, at the next of four checks per minute."""
-ALERT_DELAY_MS = 4 * MINUTE_MS
-"""An alert waits a minute for others, and is at most three minutes late."""
 NO_SPARE_DELAY_MS = 10 * MINUTE_MS + 30 * SECOND_MS
+CANARY_ONLY = re.compile(rf"{CANARY} (failed|has recovered).*")
 
 
 class Rule(StrEnum):
@@ -39,6 +44,10 @@ class Rule(StrEnum):
     OK_WITHOUT_SPARE = "the verdict was OK while no node could take over"
     NO_RECOVERY = "an alarm got no recovery"
     EXTRA_RECOVERY = "a recovery had no alarm"
+    FALSE_ALARM = "an alarm reported something that was not wrong"
+    EARLY_RECOVERY = "a recovery was sent before the repair"
+    TOO_MANY_NOTIFICATIONS = "more notifications were sent than the row allows"
+    NOT_OK_AFTER_REPAIR = "the verdict did not return to OK after the repair"
 
 
 class Limit(StrEnum):
@@ -64,6 +73,7 @@ class PromiseChecker:
 
     def __init__(self, cluster) -> None:
         self._cluster = cluster
+        self.faults = FaultLog(cluster)
         self._began_ms = cluster.wall_ms()
         self._display_violations: dict[tuple[Rule, str], Violation] = {}
         self._had_spare_ms = self._began_ms
@@ -82,6 +92,16 @@ class PromiseChecker:
     def due_runs(self, job: str, age_ms: int = 30 * SECOND_MS) -> list[int]:
         return list(due_times_ms(job, self._began_ms, self._cluster.wall_ms() - age_ms))
 
+    def jobs_with_lost_runs(self) -> list[str]:
+        """Return the jobs with a run that did not start, or that an alert calls missed or interrupted."""
+        alerts = "\n".join(sent.text for sent in self._cluster.alerts.received)
+        return [
+            job
+            for job in JOBS
+            if re.search(rf"{job} was (missed|interrupted)", alerts)
+            or not set(self.due_runs(job)).issubset(self.starts_by_run(job))
+        ]
+
     def _is_stopped(self, job: str) -> bool:
         """Return whether the job has not started since a run was due, for longer than the delay."""
         overdue = self.due_runs(job, MISSED_DELAY_MS)
@@ -91,23 +111,29 @@ class PromiseChecker:
         starts = self.starts_by_run(job)
         failed = {last_due_ms(job, start.at_ms) for start in self._starts(job) if start.exit_code}
         for due_ms in self.due_runs(job):
-            is_excused = not starts[due_ms] and job in self._excuses
+            is_excused = not starts[due_ms] and self._excuse(job, due_ms)
             if (starts[due_ms] != 1 or due_ms in failed) and not (is_excused or alarms.names(job, due_ms)):
                 yield due_ms
+
+    def _excuse(self, job: str, due_ms: int) -> Limit | None:
+        """Return the exception that covers a lost run, if any."""
+        # If any cron works, the leadership moves there, and the new leader reports the run.
+        if job == IS_LEADER_JOB and self.faults.affects_all(Fault.HUNG_CRON, due_ms, due_ms):
+            return Limit.IS_LEADER_NOT_CALLED
+        return self._excuses.get(job)
 
     def _note_exceptions(self) -> None:
         machines = self._cluster.machines
         # A line that is installed nowhere looks like a job that was retired.
         if not any((machine.root / "etc/cron.d/jobs").exists() for machine in machines):
             self._excuses = dict.fromkeys(JOBS, Limit.NOT_CALLED)
-        if any(it.cron.is_running and not it.cron.calls(IS_LEADER_JOB) and it.leads() for it in machines):
-            self._excuses.setdefault(IS_LEADER_JOB, Limit.IS_LEADER_NOT_CALLED)
 
     # Rule 3.
 
     def inspect_displays(self) -> None:
         """Compare what each responsive agent shows with what is really going on."""
         cluster = self._cluster
+        self.faults.observe()
         self._note_exceptions()
         stopped = [
             job for job in JOBS if job not in (IS_LEADER_JOB, *self._excuses) and self._is_stopped(job)
@@ -136,11 +162,25 @@ class PromiseChecker:
     def _record(self, rule: Rule, subject: str) -> None:
         self._display_violations.setdefault((rule, subject), Violation(rule, subject, self._cluster.time))
 
-    # Rules 1, 2 and 4.
+    # Rules 1, 2, 4, 5 and 6.
 
-    def violations(self) -> list[Violation]:
+    def violations(self, max_notifications: int) -> list[Violation]:
         """Judge all that has happened, given that the accident has been repaired."""
-        return [*self._repeated_runs(), *self._display_violations.values(), *self.outstanding()]
+        return [
+            *self._repeated_runs(),
+            *self._display_violations.values(),
+            *self.outstanding(),
+            *self._wrong_notifications(max_notifications),
+        ]
+
+    def _wrong_notifications(self, max_notifications: int) -> Iterator[Violation]:
+        truth = NotificationChecker(self._cluster, self.faults)
+        yield from (Violation(Rule.FALSE_ALARM, line, _time(at)) for line, at in truth.false_alarms())
+        yield from (Violation(Rule.EARLY_RECOVERY, line, _time(at)) for line, at in truth.early_recoveries())
+        # The canary's failure and recovery are the test's own doing.
+        count = sum(not CANARY_ONLY.fullmatch(sent.text) for sent in self._cluster.alerts.received)
+        if count > max_notifications:
+            yield Violation(Rule.TOO_MANY_NOTIFICATIONS, f"{count} instead of {max_notifications}")
 
     def _repeated_runs(self) -> Iterator[Violation]:
         for job in JOBS:
@@ -171,8 +211,16 @@ class PromiseChecker:
         return due_ms in self.starts_by_run(job) and not starts[-1].exit_code
 
 
+def remaining_problems(cluster) -> Iterator[Violation]:
+    """Yield a violation of rule 7 for each node on which `leader health` is not OK."""
+    for machine in cluster.machines:
+        health = machine.run("leader health")
+        if health.result != 0:
+            yield Violation(Rule.NOT_OK_AFTER_REPAIR, f"{machine}: {health.output.strip()}", cluster.time)
+
+
 def _could_run_jobs(machine) -> bool:
-    return machine.is_agent_responsive and machine.cron.is_running
+    return is_candidate(machine) and machine.cron.is_running
 
 
 def _is_critical(verdict) -> bool:

@@ -4,9 +4,11 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from tests.virtual.accidents.checker import PromiseChecker, Violation
+from tests.virtual.accidents.checker import PromiseChecker, Violation, remaining_problems
+from tests.virtual.accidents.faults import Fault
 from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
 from tests.virtual.accidents.tables import ACCIDENTS, Target
+from tests.virtual.accidents.truth import untrue_service_notifications
 from tests.virtual.accidents.workload import CANARY, CRONTAB, JOBS, SYNC_DURATION_S
 from tests.virtual.harness.cluster import NAMES
 from tests.virtual.service_helpers import count_terms
@@ -14,6 +16,9 @@ from tests.virtual.service_helpers import count_terms
 INSPECTION_SECOND = 50
 MIN_AFTERMATH_MINUTES, MAX_AFTERMATH_MINUTES = 4, 13
 """How long the test goes on after the repair. During a deploy, a missed run is reported after ten minutes."""
+FREEZE_WARNING_MINUTES = 60
+"""No command ends the warning about a freeze."""
+SYNC_DELAY_S = 15
 END_TIME = "02:13:50"
 END_TIME_WITH_SERVICES = "02:15:50"
 MINUTELY_LINE = "* * * * * root leader is-leader && poll\n"
@@ -41,8 +46,7 @@ def play_accidents(
     cluster.wait_until(timing.strike)
     checker.inspect_displays()
     plays = [ACCIDENTS[name].play(cluster, target.machines(cluster)) for name, target in strikes.items()]
-    for play in plays:
-        next(play)
+    next_steps = {play: next(play) for play in plays}
     checker.inspect_displays()
     cluster.job(CANARY).exit_code = 1
     while _next_inspection_ns(cluster) < cluster.wall_ns_at(timing.repair):
@@ -50,14 +54,34 @@ def play_accidents(
         checker.inspect_displays()
         if cluster.time > "02:01":
             cluster.job(CANARY).exit_code = 0
+        for play, time in next_steps.items():
+            if time and cluster.time > time:
+                next_steps[play] = next(play)
+                checker.faults.observe()
     cluster.wait_until(timing.repair)
     for play in reversed(plays):
-        next(play, None)
+        for _ in play:
+            checker.faults.observe()
+        checker.faults.observe()
     for minute in range(MAX_AFTERMATH_MINUTES + 1):
         _wait_for_inspection(cluster)
         if minute >= MIN_AFTERMATH_MINUTES and not any(checker.outstanding()):
             break
-    return checker.violations()
+    violations = checker.violations(sum(ACCIDENTS[name].max_notifications for name in strikes))
+    _follow_up(cluster, checker)
+    return [*violations, *remaining_problems(cluster)]
+
+
+def _follow_up(cluster, checker: PromiseChecker) -> None:
+    """End the warnings that are meant to outlast a repair, as the manual says, and only those."""
+    for job in checker.jobs_with_lost_runs():
+        cluster.machines[0].run(f"leader job clear {job}")  # it fails if the job has no history
+    for machine in cluster.machines:
+        if machine.name in checker.faults.nodes_with(Fault.ALERT_COMMAND):
+            machine.output_of("leader config test-alert")
+    if checker.faults.nodes_with(Fault.FREEZE):
+        cluster.wait(minutes=FREEZE_WARNING_MINUTES - MIN_AFTERMATH_MINUTES)
+    cluster.wait(seconds=SYNC_DELAY_S)
 
 
 def play_routine(cluster, work: Callable, timing: Timing) -> list[str]:
@@ -70,7 +94,7 @@ def play_routine(cluster, work: Callable, timing: Timing) -> list[str]:
 
 
 def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timing) -> list[str]:
-    """Let something happen to a service, and return what went wrong with runs, leadership and services."""
+    """Play a row of the services, and return what went wrong with runs, leadership, services or alerts."""
     cluster.job("sync").duration_s = SYNC_DURATION_S
     cluster.start(CRONTAB, names=(), launcher=True)
     cluster.crontabs["poll"] = MINUTELY_LINE
@@ -92,7 +116,8 @@ def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timi
         faults.append(f"an is-leader run was lost or repeated: {polls}")
     if (handovers := count_terms(cluster) - earlier_terms) > row.handovers + setup.preempt:
         faults.append(f"the leadership flapped: {handovers} hand-overs")
-    return [*faults, *service_faults(cluster)]
+    faults += [f"{violation.rule}: {violation.subject}" for violation in remaining_problems(cluster)]
+    return [*faults, *service_faults(cluster), *untrue_service_notifications(cluster)]
 
 
 def service_faults(cluster) -> list[str]:

@@ -35,7 +35,7 @@ class ServiceRow:
     handovers: int
     """The most that it may cause. With `preempt`, one more returns the leadership to web1."""
     messages: tuple[str, ...] = ()
-    """The beginning of each summary, in order."""
+    """The beginning of each summary, in order. It may send no further notification."""
     is_installed: bool = True
     """Whether every node has the service beforehand."""
 

@@ -10,7 +10,8 @@ MAX_CHARS = 120
 DETAIL = re.compile(r"\d+\.\d+\.\d+\.\d+|\d\d:\d\d|leader (?:status|jobs?|doctor|history|config)\b|\[Errno")
 """An address, a time, a command or an error text."""
 GOOD_NEWS = re.compile(
-    r"^resolved|^no longer monitored|has recovered|is no longer|started \S+ late|^will start late"
+    r"^resolved|^no longer monitored|started \S+ late|^will start late"
+    r"|has recovered|has succeeded since|was cleared|is no longer"
 )
 
 
@@ -24,6 +25,6 @@ def misleading_summaries(notifications: Sequence[Notification]) -> Iterator[str]
         if is_recovery != summary.startswith(f"{PREFIX}resolved: "):
             yield f"its beginning contradicts its text: {summary}"
     # Only the problems that a node sends about itself have a reporter.
-    recoveries = [each.summary for each in notifications if re.search(r"resolved: \S+ reports", each.text)]
+    recoveries = [each.summary for each in notifications if re.search(r"; was: \S+ reports", each.text)]
     if len(recoveries) > 1:
         yield f"several recoveries of one outage: {recoveries}"

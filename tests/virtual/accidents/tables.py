@@ -1,15 +1,16 @@
 """The accidents and the routine work that `test_accidents.py` plays. Each new finding adds a row.
 
 An accident is a generator: it strikes the given machines, yields while it lasts, and then repairs them.
+If it yields a time, it continues in that minute, or at the repair if that comes first.
 """
 
 import re
 import signal
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from tests.virtual.accidents.workload import CRONTAB, GUARD
+from tests.virtual.accidents.workload import CRONTAB, FAILING_HEALTH_CHECK, GUARD
 
 SPACING_S = 7
 """The time between two machines' turns in routine work."""
@@ -37,18 +38,20 @@ class Target(StrEnum):
 class Accident:
     """A row of the table. `target` and `timing` apply if it is played only once."""
 
-    play: Callable[..., Iterator[None]]
+    play: Callable[..., Iterator[str | None]]
     target: Target
     timing: str
+    max_notifications: int
+    """For any target and timing. Those that only report the canary's failure or recovery do not count."""
 
 
 ACCIDENTS: dict[str, Accident] = {}
 ROUTINES: dict[str, Callable] = {}
 
 
-def accident(target: Target, timing: str = "long"):
+def accident(target: Target, timing: str = "long", *, max_notifications: int):
     """Add a row to the accidents."""
-    return lambda play: ACCIDENTS.setdefault(play.__name__, Accident(play, target, timing))
+    return lambda play: ACCIDENTS.setdefault(play.__name__, Accident(play, target, timing, max_notifications))
 
 
 def routine(work):
@@ -75,43 +78,66 @@ def _each(items, strike, repair) -> Iterator[None]:
 # Crontabs and cron.
 
 
-@accident(Target.ALL, "short")
+@accident(Target.ALL, "short", max_notifications=5)
 def crontab_typo(_cluster, machines):
     """A new line has four time fields, so cron ignores the whole file."""
     return _temporary_crontab(machines, f"{CRONTAB}*/10 * * * root rotate\n")
 
 
-@accident(Target.LEADER)
+@accident(Target.LEADER, max_notifications=6)
 def crontab_mode(_cluster, machines):
     """Cron ignores a file that everybody may write."""
     return _temporary_crontab(machines, CRONTAB, mode=0o666)
 
 
-@accident(Target.ALL, "short")
+@accident(Target.FOLLOWER, max_notifications=6)
+def reboot_with_crontab_fault(_cluster, machines):
+    """Somebody answers the alert with a reboot, which takes three minutes and repairs nothing."""
+    for machine in machines:
+        machine.write_crontab(CRONTAB, mode=0o666)
+    yield "02:05"
+    for machine in machines:
+        machine.shut_down()
+    yield "02:08"
+    for machine in machines:
+        machine.boot()
+    yield
+    for machine in machines:
+        machine.write_crontab(CRONTAB)
+
+
+@accident(Target.ALL, max_notifications=0)
+def dated_crontab_copy(_cluster, machines):
+    """Cron ignores the copy because of the dot in its name, and runs the jobs from the live file."""
+    name = "jobs.2026-01-14"
+    return _each(machines, lambda it: it.write_crontab(CRONTAB, name), lambda it: it.remove_crontab(name))
+
+
+@accident(Target.ALL, "short", max_notifications=2)
 def second_shell(_cluster, machines):
     """A pasted `SHELL=` removes the guard from the lines below it."""
     return _temporary_crontab(machines, CRONTAB.replace(GUARD, f"{GUARD}SHELL=/bin/bash\n"))
 
 
-@accident(Target.LEADER)
+@accident(Target.LEADER, max_notifications=2)
 def deleted_crontab(_cluster, machines):
     """A clean-up removes the file."""
     return _each(machines, lambda it: it.remove_crontab(), lambda it: it.write_crontab(CRONTAB))
 
 
-@accident(Target.ALL)
+@accident(Target.ALL, max_notifications=7)
 def stopped_cron(_cluster, machines):
     """A failed upgrade leaves cron stopped."""
     return _each(machines, lambda it: it.cron.stop(), lambda it: it.cron.start())
 
 
-@accident(Target.LEADER, "short")
+@accident(Target.LEADER, "short", max_notifications=6)
 def hung_cron(_cluster, machines):
     """The manual says to kill a hung cron rather than resume it."""
     return _each(machines, lambda it: it.cron.hang(), lambda it: it.cron.restart())
 
 
-@accident(Target.LEADER)
+@accident(Target.LEADER, max_notifications=3)
 def stale_cron(cluster, machines):
     """A deploy moves the daily jobs by a minute. These machines' cron overlooks it, and runs them early."""
     for machine in cluster.machines:
@@ -124,25 +150,48 @@ def stale_cron(cluster, machines):
 # Agents.
 
 
-@accident(Target.FOLLOWERS)
+@accident(Target.FOLLOWERS, max_notifications=2)
 def stopped_agent(_cluster, machines):
     """Somebody runs `systemctl stop leader`, and forgets it."""
     return _each(machines, lambda it: it.stop_agent(), lambda it: it.start_agent())
 
 
-@accident(Target.LEADER, "short")
+@accident(Target.LEADER, "short", max_notifications=2)
 def crashed_agent(_cluster, machines):
     """The service manager does not restart it."""
     return _each(machines, lambda it: it.agent.kill(), lambda it: it.start_agent())
 
 
-@accident(Target.LEADER, "short")
+@accident(Target.LEADER, "short", max_notifications=2)
 def hung_agent(_cluster, machines):
     """Its socket still accepts connections."""
     return _each(machines, lambda it: it.agent.freeze(), lambda it: it.agent.resume())
 
 
-@accident(Target.ALL)
+@accident(Target.FOLLOWERS, max_notifications=5)
+def forgotten_pause(_cluster, machines):
+    """Nobody runs `leader resume` after patch day."""
+    return _each(machines, lambda it: it.pause(), lambda it: it.resume())
+
+
+@accident(Target.FOLLOWERS, max_notifications=5)
+def timed_pause(_cluster, machines):
+    """A pause with `--for` cannot be forgotten, so it is a fault only if no node is left to lead."""
+    return _each(machines, lambda it: it.pause("1h"), lambda it: it.resume())
+
+
+@accident(Target.FOLLOWERS, max_notifications=5)
+def failing_health_check(cluster, machines):
+    """A deploy requires a mount that these machines lack, and is rolled back."""
+
+    def deploy(machine, health_check: str) -> None:
+        machine.configure(replace(cluster.settings, more=cluster.settings.more + health_check))
+        machine.reload_agent()
+
+    return _each(machines, lambda it: deploy(it, FAILING_HEALTH_CHECK), lambda it: deploy(it, ""))
+
+
+@accident(Target.ALL, max_notifications=2)
 def refused_configuration(_cluster, machines):
     """A reload finds a typo."""
     for machine in machines:
@@ -153,7 +202,7 @@ def refused_configuration(_cluster, machines):
         machine.configure(machine.settings)
 
 
-@accident(Target.LEADER)
+@accident(Target.LEADER, max_notifications=5)
 def full_disk(_cluster, machines):
     """No file in the state directory can be created or grow."""
     for machine in machines:
@@ -163,7 +212,7 @@ def full_disk(_cluster, machines):
         machine.is_disk_full = False
 
 
-@accident(Target.ALL)
+@accident(Target.ALL, max_notifications=2)
 def failing_alert_command(cluster, machines):
     """The pager's token has expired."""
     cluster.alerts.refuse(*machines)
@@ -174,19 +223,19 @@ def failing_alert_command(cluster, machines):
 # Redis servers, links and power.
 
 
-@accident(Target.FOLLOWERS, "short")
+@accident(Target.FOLLOWERS, "short", max_notifications=6)
 def server_down(_cluster, machines):
     """The servers return empty."""
     return _each(machines, lambda it: it.server.kill(), lambda it: it.server.start())
 
 
-@accident(Target.ALL, "short")
+@accident(Target.ALL, "short", max_notifications=1)
 def server_emptied(_cluster, machines):
     """Somebody runs FLUSHALL."""
     return _each(machines, lambda it: it.server.execute("FLUSHALL"), lambda _: None)
 
 
-@accident(Target.ALL)
+@accident(Target.ALL, max_notifications=4)
 def no_client_slots(cluster, machines):
     """The servers drop each agent's idle connection, other clients take its slot, and the agents reload."""
     for server in (machine.server for machine in machines):
@@ -203,7 +252,7 @@ def no_client_slots(cluster, machines):
         machine.server.execute("CONFIG", "SET", "maxclients", "1000")
 
 
-@accident(Target.LEADER)
+@accident(Target.LEADER, max_notifications=5)
 def cut_link(_cluster, machines):
     """A firewall rule drops the packets to the other machines."""
 
@@ -213,7 +262,7 @@ def cut_link(_cluster, machines):
     return _each(machines, cut, lambda it: it.repair_links())
 
 
-@accident(Target.ALL, "short")
+@accident(Target.ALL, "short", max_notifications=4)
 def power_cut(_cluster, machines):
     """The machines' Redis servers lose their data."""
     return _each(machines, lambda it: it.power_off(), lambda it: it.boot())

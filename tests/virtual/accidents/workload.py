@@ -30,6 +30,7 @@ CANARY = "canary"
 """Its run of 02:01 fails in every accident, which shows whether alerts can be sent."""
 SYNC_DURATION_S = 40
 """So an accident in the middle of a minute strikes a running job."""
+FAILING_HEALTH_CHECK = '[fitness]\nrequired_mounts = ["/no/such/mount"]\n'
 
 
 def last_due_ms(job: str, at_ms: int) -> int:

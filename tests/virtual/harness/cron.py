@@ -95,10 +95,13 @@ class Cron:
     def is_running(self) -> bool:
         return self.process is not None and self.process.is_running
 
-    def calls(self, program: str) -> bool:
-        """Return whether the running daemon will call a program when it is due."""
-        entries = (entry for _, entries in self._read_table().values() for entry in entries)
-        return not self.process.is_suspended and any(program in entry.command for entry in entries)
+    @property
+    def is_hung(self) -> bool:
+        return self.is_running and self.process.is_suspended
+
+    def entries(self, file: str) -> list[Entry]:
+        """Return what a working daemon would run of a file in the next minute."""
+        return self._read_table().get(file, (0, []))[1]
 
     def start(self) -> None:
         assert not self.is_running

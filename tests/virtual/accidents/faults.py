@@ -1,0 +1,87 @@
+"""What is really wrong with the machines, and when. No agent is asked."""
+
+from enum import Enum
+from itertools import pairwise
+from math import inf
+
+from tests.virtual.accidents.workload import FAILING_HEALTH_CHECK, IS_LEADER_JOB
+from tests.virtual.harness.cron import parse_crontab
+
+
+class Fault(Enum):
+    """What can be wrong on a machine. A fault of the whole cluster affects every machine."""
+
+    CRON = "cron is stopped or hung"
+    HUNG_CRON = "cron is hung"
+    CRONTAB = "cron would not run the file's current lines with their guard"
+    NO_CRONTAB = "the file is gone"
+    AGENT = "the agent does not respond"
+    FREEZE = "the agent is frozen"
+    CONFIGURATION = "the configuration file is damaged"
+    DISK = "the disk is full"
+    ALERT_COMMAND = "the alert command fails"
+    SERVER = "a Redis server is out of reach, or has just lost its data"
+    NO_MAJORITY = "most Redis servers are out of reach, or have just lost their data"
+    NO_CANDIDATE = "no node can lead"
+    NO_SPARE = "at most one node can lead, even after the timed pauses"
+
+
+class FaultLog:
+    """The faults of a cluster over time. Call `observe` after each change to a machine."""
+
+    def __init__(self, cluster) -> None:
+        self._cluster = cluster
+        self._observations: list[tuple[int, dict[str, list[Fault]]]] = []
+
+    def observe(self) -> None:
+        faults = {machine.name: _find_faults(machine) for machine in self._cluster.machines}
+        self._observations.append((self._cluster.wall_ms(), faults))
+
+    def nodes_with(self, fault: Fault | None, since_ms: int = 0, until_ms: float = inf) -> set[str]:
+        """Return the nodes that had a fault at any time in a period. An observation holds until the next."""
+        return {
+            node
+            for (began_ms, faults), (ended_ms, _) in pairwise([*self._observations, (inf, {})])
+            if began_ms <= until_ms and ended_ms > since_ms
+            for node in faults
+            if fault in faults[node]
+        }
+
+    def affects_all(self, fault: Fault, since_ms: int, until_ms: int) -> bool:
+        return len(self.nodes_with(fault, since_ms, until_ms)) == len(self._cluster.machines)
+
+
+def _find_faults(machine) -> list[Fault]:
+    cluster = machine.cluster
+    usable = [it for it in cluster.servers if machine.reaches(it) and it.accepts_clients and not it.is_empty]
+    conditions = {
+        Fault.CRON: not machine.cron.is_running or machine.cron.is_hung,
+        Fault.HUNG_CRON: machine.cron.is_hung,
+        Fault.CRONTAB: not _is_crontab_intact(machine),
+        Fault.NO_CRONTAB: not (machine.root / "etc/cron.d/jobs").exists(),
+        Fault.AGENT: not machine.is_agent_responsive,
+        Fault.FREEZE: machine.agent.is_running and machine.agent.is_suspended,
+        Fault.CONFIGURATION: machine.config.read_text() != machine.settings.text(machine.name),
+        Fault.DISK: machine.is_disk_full,
+        Fault.ALERT_COMMAND: cluster.alerts.refuses(machine),
+        Fault.SERVER: len(usable) < len(cluster.servers),
+        Fault.NO_MAJORITY: 2 * len(usable) <= len(cluster.servers),
+        Fault.NO_CANDIDATE: all(it.is_paused or not is_candidate(it) for it in cluster.machines),
+        Fault.NO_SPARE: sum(map(is_candidate, cluster.machines)) < 2,
+    }
+    return [fault for fault, is_present in conditions.items() if is_present]
+
+
+def is_candidate(machine) -> bool:
+    """Return whether a machine can lead, now or when its pause ends by itself."""
+    needs_resume = machine.is_paused and not machine.pause_duration
+    is_unhealthy = FAILING_HEALTH_CHECK in machine.settings.more
+    return machine.is_agent_responsive and not needs_resume and not is_unhealthy
+
+
+def _is_crontab_intact(machine) -> bool:
+    """Return whether cron accepts the file, has its current version, and runs each line with a guard."""
+    entries = machine.cron.entries("jobs")
+    if not entries or entries != parse_crontab((machine.root / "etc/cron.d/jobs").read_text()):
+        return False
+    return all(IS_LEADER_JOB in it.command or "leader-once" in it.variables["SHELL"] for it in entries)

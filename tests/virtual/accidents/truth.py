@@ -1,0 +1,153 @@
+"""Compare each line of a notification with the faults of the machines, and with the starts of the jobs.
+
+A line that this file cannot read counts as false, so a new alarm needs an entry in `ALARMS`.
+"""
+
+import re
+from collections.abc import Iterator
+from datetime import datetime
+
+from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.accidents.faults import Fault, FaultLog
+from tests.virtual.accidents.notifications import ALERT_DELAY_MS, JOB_RECOVERY, RECOVERY
+from tests.virtual.accidents.workload import IS_LEADER_JOB, JOBS, last_due_ms
+
+NODES = r"(?P<nodes>web\d(?:, web\d)*)"
+ALARMS = {
+    f"cron is not running on {NODES}": Fault.CRON,
+    f"cron on {NODES} did not start a due job": Fault.CRON,
+    f"cron on {NODES} ignores /etc/cron.d/jobs[: ]": Fault.CRONTAB,
+    f"cancels the guard of /etc/cron.d/jobs on {NODES}": Fault.CRONTAB,
+    f"on {NODES}, cron may have overlooked a change": Fault.CRONTAB,
+    f"no crontab on {NODES} has a job": Fault.CRONTAB,
+    "no node has a guarded crontab line": Fault.CRONTAB,
+    f"the configuration file on {NODES} cannot be reloaded": Fault.CONFIGURATION,
+    f"{NODES} reports: the job history .* cannot be saved": Fault.DISK,
+    f"alerts cannot be delivered by {NODES}": Fault.ALERT_COMMAND,
+    f"{NODES} reports: (?:no majority|this node cannot sync)": Fault.NO_MAJORITY,
+    f"{NODES} (?:is|are) down, and ": Fault.AGENT,
+    "^Redis server ": Fault.SERVER,
+    "nobody leads": Fault.NO_CANDIDATE,
+    "no node can take over": Fault.NO_SPARE,
+}
+"""By the words of an alarm, the fault that it reports. Each node that they name must have that fault."""
+TIME = re.compile(r" at (\d{4}-\S+Z)")
+INTERRUPTION = re.compile(r"was (?:interrupted|not started) on (\w+)")
+INTERRUPTING_FAULTS = (Fault.AGENT, Fault.NO_MAJORITY, Fault.DISK)
+
+
+class NotificationChecker:
+    """Finds the lines that were not true when they were sent."""
+
+    def __init__(self, cluster, faults: FaultLog) -> None:
+        self._cluster, self._faults = cluster, faults
+
+    def _lines(self) -> Iterator[tuple[str, int]]:
+        for notification in self._cluster.alerts.received:
+            yield from ((line, notification.at_ms) for line in notification.text.splitlines())
+
+    def false_alarms(self) -> Iterator[tuple[str, int]]:
+        """Yield each line that reports something that had not happened, with its time."""
+        return ((line, at_ms) for line, at_ms in self._lines() if not self._is_alarm_true(line, at_ms))
+
+    def early_recoveries(self) -> Iterator[tuple[str, int]]:
+        """Yield each line that reports the end of something that still lasted, with its time."""
+        failed_ms: dict[str, int] = {}
+        for line, at_ms in self._lines():
+            job = line.partition(" ")[0]
+            if job in JOBS:
+                failed_ms[job] = _time_ms(line) or failed_ms.get(job, 0)
+                if JOB_RECOVERY.search(line) and not self._has_job_alarm_ended(line, failed_ms[job], at_ms):
+                    yield line, at_ms
+            elif (recovery := RECOVERY.match(line)) and self._still_lasts(recovery["fault"], at_ms):
+                yield line, at_ms
+
+    def _is_alarm_true(self, line: str, at_ms: int) -> bool:
+        job = line.partition(" ")[0]
+        if RECOVERY.match(line):
+            return True
+        if job in JOBS:
+            return self._is_job_alarm_true(job, line, at_ms)
+        if "may not have run" in line:
+            return self._is_run_in_doubt(last_due_ms(IS_LEADER_JOB, at_ms))
+        if forecast := re.fullmatch(r"(?:will|may) start late: (\w+)", line):
+            return self._was_missed(forecast[1], last_due_ms(forecast[1], at_ms))
+        fault, named = _read_alarm(line)
+        affected = self._faults.nodes_with(fault, at_ms - ALERT_DELAY_MS, at_ms)
+        return bool(affected) and named <= affected
+
+    def _still_lasts(self, alarm: str, at_ms: int) -> bool:
+        fault, named = _read_alarm(alarm)
+        affected = self._faults.nodes_with(fault, at_ms, at_ms)
+        return fault is None or bool(affected & named if named else affected)
+
+    # Jobs.
+
+    def _is_job_alarm_true(self, job: str, line: str, at_ms: int) -> bool:
+        outcome, run_ms = line.removeprefix(f"{job} "), _time_ms(line)
+        if failure := re.match(r"failed on (\w+)", outcome):
+            starts = self._cluster.job(job).starts
+            return any(it.exit_code and it.node == failure[1] and it.at_ms <= at_ms for it in starts)
+        if outcome.startswith("was missed"):
+            return self._was_missed(job, run_ms - run_ms % MINUTE_MS)
+        if outcome.startswith("missed its scheduled run"):
+            return self._was_missed(job, last_due_ms(job, run_ms))
+        if interruption := INTERRUPTION.match(outcome):
+            affected = (self._faults.nodes_with(fault, until_ms=at_ms) for fault in INTERRUPTING_FAULTS)
+            return any(interruption[1] in nodes for nodes in affected)
+        return bool(JOB_RECOVERY.match(outcome))
+
+    def _is_run_in_doubt(self, due_ms: int) -> bool:
+        """Return whether an `is-leader` run was lost, or its node had no majority when it was due.
+
+        Such a node starts the run on the rest of its lease, and then loses the leadership.
+        Nothing records the start, so "may not have run" is all that the next leader can truthfully say.
+        """
+        cut_off = self._faults.nodes_with(Fault.NO_MAJORITY, due_ms, due_ms)
+        nodes = self._cluster.job(IS_LEADER_JOB).nodes
+        return self._was_missed(IS_LEADER_JOB, due_ms) or not cut_off.isdisjoint(nodes)
+
+    def _was_missed(self, job: str, minute_ms: int) -> bool:
+        """Return whether a job was due in a minute, and did not start in it."""
+        entries = (entry for it in self._cluster.machines for entry in it.cron.entries("jobs"))
+        is_due = any(job in entry.command and entry.is_due(minute_ms // MINUTE_MS) for entry in entries)
+        starts = self._cluster.job(job).starts
+        return is_due and not any(0 <= start.at_ms - minute_ms < MINUTE_MS for start in starts)
+
+    def _has_job_alarm_ended(self, line: str, failed_ms: int, at_ms: int) -> bool:
+        if "is no longer" in line:
+            return self._faults.affects_all(Fault.NO_CRONTAB, failed_ms, at_ms)
+        job = self._cluster.job(line.partition(" ")[0])
+        successes_ms = (it.at_ms + job.duration_s * SECOND_MS for it in job.starts if not it.exit_code)
+        return any(failed_ms <= ended_ms <= at_ms for ended_ms in successes_ms)
+
+
+def _read_alarm(line: str) -> tuple[Fault | None, set[str]]:
+    """Return the fault that a line reports, and the nodes that it blames."""
+    for words, fault in ALARMS.items():
+        if match := re.search(words, line):
+            return fault, set(re.findall(r"\w+", match.groupdict().get("nodes", "")))
+    return None, set()
+
+
+def _time_ms(line: str) -> int:
+    """Return the time of the run that a line reports, or 0."""
+    time = TIME.search(line)
+    return int(datetime.fromisoformat(time[1]).timestamp()) * SECOND_MS if time else 0
+
+
+def untrue_service_notifications(cluster) -> Iterator[str]:
+    """Yield each alarm about a service that had not failed, and each recovery of one that was not working."""
+    for sent in cluster.alerts.received:
+        for line in sent.text.splitlines():
+            if not (service := re.search(r"service (\w+)", line)):
+                yield f"a false alarm: {line}"
+                continue
+            daemon = cluster.daemon(service[1])
+            failed_ms = max((at_ms for at_ms in daemon.failures_ms if at_ms <= sent.at_ms), default=0)
+            # A broken copy exits within a second.
+            works = any(failed_ms < start.at_ms < sent.at_ms - SECOND_MS for start in daemon.starts)
+            if RECOVERY.match(line) and not works:
+                yield f"a recovery before the repair: {line}"
+            elif not failed_ms:
+                yield f"a false alarm: {line}"
