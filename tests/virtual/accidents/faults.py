@@ -23,7 +23,7 @@ class Fault(Enum):
     SERVER = "a Redis server is out of reach, or has just lost its data"
     NO_MAJORITY = "most Redis servers are out of reach, or have just lost their data"
     NO_CANDIDATE = "no node can lead"
-    NO_SPARE = "at most one node can lead, even after the timed pauses"
+    NO_SPARE = "at most one node can lead, and pauses with an end are not the only cause"
 
 
 class FaultLog:
@@ -54,6 +54,7 @@ class FaultLog:
 def _find_faults(machine) -> list[Fault]:
     cluster = machine.cluster
     usable = [it for it in cluster.servers if machine.reaches(it) and it.accepts_clients and not it.is_empty]
+    able = [it for it in cluster.machines if is_candidate(it) and not it.is_paused]
     conditions = {
         Fault.CRON: not machine.cron.is_running or machine.cron.is_hung,
         Fault.HUNG_CRON: machine.cron.is_hung,
@@ -66,8 +67,8 @@ def _find_faults(machine) -> list[Fault]:
         Fault.ALERT_COMMAND: cluster.alerts.refuses(machine),
         Fault.SERVER: len(usable) < len(cluster.servers),
         Fault.NO_MAJORITY: 2 * len(usable) <= len(cluster.servers),
-        Fault.NO_CANDIDATE: all(it.is_paused or not is_candidate(it) for it in cluster.machines),
-        Fault.NO_SPARE: sum(map(is_candidate, cluster.machines)) < 2,
+        Fault.NO_CANDIDATE: not able,
+        Fault.NO_SPARE: len(able) < 2 and not all(map(is_candidate, cluster.machines)),
     }
     return [fault for fault, is_present in conditions.items() if is_present]
 

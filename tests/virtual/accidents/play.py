@@ -65,6 +65,7 @@ def play_accidents(
         checker.faults.observe()
     for minute in range(MAX_AFTERMATH_MINUTES + 1):
         _wait_for_inspection(cluster)
+        checker.faults.observe()
         if minute >= MIN_AFTERMATH_MINUTES and not any(checker.outstanding()):
             break
     violations = checker.violations(sum(ACCIDENTS[name].max_notifications for name in strikes))
