@@ -162,7 +162,7 @@ def crashed_agent(_cluster, machines):
     return _each(machines, lambda it: it.agent.kill(), lambda it: it.start_agent())
 
 
-@accident(Target.LEADER, "short", max_notifications=2)
+@accident(Target.LEADER, "short", max_notifications=1)
 def hung_agent(_cluster, machines):
     """Its socket still accepts connections."""
     return _each(machines, lambda it: it.agent.freeze(), lambda it: it.agent.resume())
@@ -262,7 +262,7 @@ def cut_link(_cluster, machines):
     return _each(machines, cut, lambda it: it.repair_links())
 
 
-@accident(Target.ALL, "short", max_notifications=4)
+@accident(Target.ALL, "short", max_notifications=3)
 def power_cut(_cluster, machines):
     """The machines' Redis servers lose their data."""
     return _each(machines, lambda it: it.power_off(), lambda it: it.boot())
