@@ -237,7 +237,7 @@ MUTANTS = [
     ),
     (
         Rule.NOT_OK_AFTER_REPAIR,
-        "refused_configuration:follower:short",
+        "refused_configuration:follower:long",
         "leader/agent/service.py",
         "is_config_refused = is_refused",
         "is_config_refused |= is_refused",
