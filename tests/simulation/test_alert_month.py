@@ -56,7 +56,10 @@ class AlertMonth:
                 self.surely_due += [(job, cluster.now_ms) for job in due]
             for _, entry in cluster.messages[sent:]:
                 problem = entry.alert.problem
-                if entry.is_final and entry.alert.resolution == "recovered" and problem.job in failing:
+                # "Failed, and has succeeded since" can follow the success in the same minute.
+                job = cluster.jobs.get((problem.job, problem.election))
+                is_failing = (job and job.failure) if entry.reports_problem else problem.job in failing
+                if entry.is_final and entry.alert.resolution == "recovered" and is_failing:
                     assert problem.kind == "stuck", "promise: no recovery while failing"
 
     def _check_calls(self) -> None:
