@@ -319,6 +319,14 @@ JOBS = (
         "Anyone who has the servers' password can read them. leader setup enables it for its own servers.",
         "true",
     ),
+    ConfigKeyDoc(
+        "log_output",
+        "true or false",
+        "false",
+        "Whether this node keeps up to 128 KiB of the output of each attempt, for up to 35 days. It needs "
+        "keep_output. Anyone who has the servers' password can read the output. Turning it off deletes it.",
+        "true",
+    ),
 )
 
 API = (

@@ -339,6 +339,7 @@ def _jobs(table: TomlTableReader) -> JobsConfig:
         users=table.take("users", rules.texts, defaults.users),
         on_trouble=table.take("on_trouble", rules.texts, defaults.on_trouble),
         keep_output=table.take("keep_output", rules.flag, defaults.keep_output),
+        log_output=table.take("log_output", rules.flag, defaults.log_output),
     )
     table.reject_unknown_keys()
     return jobs

@@ -237,6 +237,12 @@ class JobsConfig:
     users: tuple[str, ...] = ()
     on_trouble: tuple[str, ...] = ()
     keep_output: bool = False
+    log_output: bool = False
+
+    @property
+    def is_output_logged(self) -> bool:
+        """Whether this node logs the output of all its runs, which needs both keys."""
+        return self.keep_output and self.log_output
 
 
 @immutable
