@@ -238,7 +238,7 @@ FIELD_MODELS: dict[str, type] = {
     "mutes": Mute,
     **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),
 }
-"""The dataclass of each field that holds objects."""
+"""The dataclass of each field that holds objects, unless its model has `FIELD_MODELS` of its own."""
 
 
 def decode_job_document(model: type[Model], document: Mapping[str, Any]) -> Model:
@@ -250,12 +250,13 @@ def decode_job_document(model: type[Model], document: Mapping[str, Any]) -> Mode
         ValueError: the response is invalid.
     """
     known, values = vars(model)["__dataclass_fields__"], {}
+    field_models = getattr(model, "FIELD_MODELS", FIELD_MODELS)
     try:
         for name, value in document.items():
             if name not in known:
                 continue
-            if value and name in FIELD_MODELS:
-                values[name] = _decode_field(FIELD_MODELS[name], value)
+            if value and name in field_models:
+                values[name] = _decode_field(field_models[name], value)
             else:
                 values[name] = tuple(value) if type(value) is list else value
         return model(**values)

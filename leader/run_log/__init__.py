@@ -1,0 +1,8 @@
+"""The long log of all runs, and the output of this node's runs. Nothing that decides a start reads them.
+
+Read `service.py` first. Rows take this way:
+
+    job histories -> recorder.py -> run_table.py <- copier.py <- peers.py <- other nodes
+
+Output goes from a guard through `routes.py` and `output_log.py` into `output_table.py`.
+"""

@@ -1,0 +1,188 @@
+"""An SQLite file whose faults cannot reach the agent: all work is done in a thread, and has a timeout."""
+
+import asyncio
+import os
+import shutil
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+
+from leader.base import clock
+from leader.base.durations import SECOND_NS
+from leader.base.files import open_regular_file
+from leader.base.logs import log
+from leader.base.scheduling import run_in_thread
+from leader.base.threads import start_with_signals_blocked
+
+if TYPE_CHECKING:
+    import sqlite3
+
+Connection: TypeAlias = "sqlite3.Connection"
+Result = TypeVar("Result")
+
+SCHEMA_VERSION = 1
+MIN_FREE_MIB = 256
+"""The term file is on the same disk, and a node that cannot write it cannot become leader (rule R9)."""
+TIMEOUT_S = 5
+CLOSE_TIMEOUT_S = 0.25
+DAMAGED_SUFFIX = ".damaged"
+_SETTINGS = """
+PRAGMA journal_mode = WAL;
+PRAGMA synchronous = NORMAL;
+PRAGMA journal_size_limit = 4194304;
+PRAGMA cache_size = -256;
+PRAGMA secure_delete = ON;
+"""
+_SYSTEM_ERRORS = tuple(
+    f"SQLITE_{name}" for name in ("BUSY", "CANTOPEN", "FULL", "IOERR", "LOCKED", "PERM", "READONLY")
+)
+"""The errors that say nothing about the file's content."""
+
+
+class LogUnavailableError(Exception):
+    """The log cannot be used now. The message is a sentence for users."""
+
+
+class LogBusyError(LogUnavailableError):
+    """The log may be usable again in a moment."""
+
+
+class LogDatabase:
+    """Run transactions one at a time. A damaged file is set aside, and a newer one is left alone."""
+
+    def __init__(self, path: Path, schema: str) -> None:
+        self.path = path
+        self.problem = ""
+        """Why the last write failed, or a later read."""
+        self._schema = schema
+        self._connection: Connection | None = None
+        self._connection_lock = threading.Lock()
+        self._is_closed = False
+        self._turn = asyncio.Lock()
+        self._transaction: asyncio.Future[Any] | None = None
+        self._deadline_ns = 0
+
+    async def call(self, function: Callable[[Connection], Result], *, needs_space: bool = False) -> Result:
+        """Run `function` as one transaction. It must raise ValueError or TypeError only for damaged data.
+
+        Raises:
+            LogUnavailableError: it failed, or has not finished in time.
+        """
+        try:
+            async with self._turn:
+                # A thread outlasts a caller that has timed out or was cancelled. The next caller must learn
+                # of its failure, and fails at once while it hangs, so that no threads or requests pile up.
+                await self._finish_transaction()
+                transaction = run_in_thread(partial(self._transact, function, needs_space=needs_space))
+                transaction.add_done_callback(asyncio.Future.exception)  # or asyncio logs it at the exit
+                self._transaction, self._deadline_ns = transaction, clock.now_ns() + TIMEOUT_S * SECOND_NS
+                await self._finish_transaction()
+        except LogUnavailableError as error:
+            if str(error) != self.problem:
+                log.warning("%s; elections and jobs continue", error)
+            self.problem = str(error)
+            raise
+        if needs_space:
+            self.problem = ""
+        return transaction.result()
+
+    def write_before_exit(self, function: Callable[[Connection], object]) -> None:
+        """Run a last transaction, and block for at most `CLOSE_TIMEOUT_S`."""
+        if thread := _start_thread(partial(self._transact, function, needs_space=True)):
+            thread.join(CLOSE_TIMEOUT_S)
+
+    def close(self) -> None:
+        """Unlock the file in the background, for a restart of the feature.
+
+        An agent that exits or reloads does not close it: that would wait for the disk to sync.
+        """
+
+        def disconnect() -> None:
+            with self._connection_lock:
+                self._disconnect()
+
+        self._is_closed = True
+        _start_thread(disconnect)
+
+    async def _finish_transaction(self) -> None:
+        if (transaction := self._transaction) is None:
+            return
+        await asyncio.wait([transaction], timeout=(self._deadline_ns - clock.now_ns()) / SECOND_NS)
+        if not transaction.done():
+            raise LogBusyError(f"{self.path} cannot be used: the disk does not respond")
+        self._transaction = None
+        try:
+            transaction.result()
+        except OSError as error:
+            raise LogUnavailableError(f"{self.path} cannot be used: {error.strerror}") from None
+
+    # In a thread.
+
+    def _transact(self, function: Callable[[Connection], Result], *, needs_space: bool) -> Result:
+        try:
+            import sqlite3  # noqa: PLC0415 - a Python without it must still run the agent
+        except ImportError:
+            raise LogUnavailableError("nothing is logged, because Python lacks its module sqlite3") from None
+        with self._connection_lock:
+            if self._is_closed:
+                raise LogBusyError("the run log restarts")
+            if needs_space or not self.path.exists():
+                self._require_space()
+            try:
+                if self._connection is None:
+                    os.close(open_regular_file(self.path, os.O_CREAT | os.O_RDWR, 0o600))
+                    self._connection = sqlite3.connect(self.path, timeout=0, check_same_thread=False)
+                    self._prepare(self._connection)
+                with self._connection:
+                    return function(self._connection)
+            except (sqlite3.Error, ValueError, TypeError) as error:
+                self._disconnect()
+                if getattr(error, "sqlite_errorname", "").startswith(_SYSTEM_ERRORS):
+                    raise LogUnavailableError(f"{self.path} cannot be used: {error}") from None
+                self._set_aside()
+                raise LogBusyError(f"{self.path} was damaged, and is set aside") from error
+
+    def _require_space(self) -> None:
+        directory = self.path.parent
+        if shutil.disk_usage(directory).free < MIN_FREE_MIB * 2**20:
+            raise LogUnavailableError(
+                f"logging has stopped: {directory} has less than {MIN_FREE_MIB} MiB free"
+            )
+
+    def _prepare(self, connection: Connection) -> None:
+        # Otherwise SQLite maps a shared file into memory, and an error in that would kill the agent (SIGBUS).
+        connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+        (version,) = connection.execute("PRAGMA user_version").fetchone()
+        if version > SCHEMA_VERSION:
+            self._disconnect()
+            raise LogUnavailableError(f"{self.path} is from a newer version of leader: upgrade, or delete it")
+        connection.executescript(_SETTINGS)
+        if version != SCHEMA_VERSION:
+            connection.executescript(f"BEGIN; {self._schema} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
+
+    def _disconnect(self) -> None:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()
+
+    def _set_aside(self) -> None:
+        Path(f"{self.path}-wal").unlink(missing_ok=True)
+        self.path.replace(f"{self.path}{DAMAGED_SUFFIX}")
+
+
+def _start_thread(function: Callable[[], object]) -> threading.Thread | None:
+    """Run a function whose failure nobody can act on. Return None if no thread is available."""
+
+    def run() -> None:
+        with suppress(LogUnavailableError, OSError):
+            function()
+
+    thread = threading.Thread(target=run, daemon=True)
+    try:
+        start_with_signals_blocked(thread)
+    except OSError:
+        return None
+    return thread

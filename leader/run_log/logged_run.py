@@ -1,0 +1,133 @@
+"""One row of the run log. Rows merge in any order, so they may come from the history or from a peer."""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from leader.base.clock import MAX_WALL_MS
+from leader.base.validators import (
+    MAX_EXACT_INTEGER,
+    require_int,
+    require_name,
+    require_string,
+    require_timestamp_ms,
+)
+from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
+from leader.model.job_history import SKIP_STATES, UNKNOWN_GAP_MS, JobHistoryEntry
+from leader.model.run_details import RunDetails
+from leader.model.runs import JobKey, RunState
+
+RowKey = tuple[int, str, str]
+"""A row's time, job and ID. The log is sorted by it."""
+END_OF_LOG: RowKey = MAX_WALL_MS, "~:~", ""
+"""A key that is greater than all others."""
+
+
+class LoggedRun(NamedTuple):
+    """A started, skipped or missed run. Rows are stored and sent by field position."""
+
+    tick_ms: int
+    job: str
+    """The name and the election, as `job:election`."""
+    id: str
+    state: str
+    node: str
+    term: int = 0
+    duration_ms: int = 0
+    code: int = 0
+    gap_ms: int = UNKNOWN_GAP_MS
+    attempts: int = 1
+    stop_cause: str = ""
+    changed_ms: int = 0
+    """When an agent saw the last change. A miss or a result may be recorded long after the run."""
+
+    @classmethod
+    def from_history(cls, key: JobKey, run: JobHistoryEntry, details: RunDetails, now_ms: int) -> "LoggedRun":
+        """Create the row of a history entry."""
+        return cls(
+            tick_ms=run.tick_ms,
+            job=":".join(key),
+            id=run.nonce,
+            state=str(run.state),
+            node=run.node,
+            term=min(run.term, MAX_EXACT_INTEGER),
+            duration_ms=min(run.duration_ms, MAX_EXACT_INTEGER),
+            code=run.code,
+            gap_ms=run.gap_ms,
+            attempts=details.attempts,
+            stop_cause=details.stop_cause,
+            changed_ms=now_ms,
+        )
+
+    @classmethod
+    def decode(cls, values: Sequence[Any]) -> "LoggedRun":
+        """Validate a row from a peer or from the file. A newer release may add fields and states.
+
+        Raises:
+            ValueError: the row is invalid.
+        """
+        if len(values) < len(cls._fields):
+            raise ValueError("a run lacks fields")
+        run = cls(*values[: len(cls._fields)])
+        decode_row_key(run.key)
+        require_name(run.state)
+        require_name(run.node)
+        for number in (run.term, run.duration_ms, run.code, run.attempts, run.changed_ms):
+            require_int(number)
+        require_int(run.gap_ms, UNKNOWN_GAP_MS, MAX_GAP_MS)
+        if run.stop_cause != "":
+            require_name(run.stop_cause)
+        return run
+
+    @property
+    def key(self) -> RowKey:
+        """The row's identity. The ID alone is none: those of skips and misses repeat."""
+        return self.tick_ms, self.job, self.id
+
+    @property
+    def entry(self) -> JobHistoryEntry:
+        """The run as a history entry, so that the history's rules apply to it."""
+        times = self.tick_ms, self.tick_ms, self.duration_ms
+        return JobHistoryEntry(self.id, self.state, self.node, self.term, *times, self.code, self.gap_ms)
+
+    def merge(self, other: "LoggedRun") -> "LoggedRun":
+        """Combine two rows with the same key. If `other` adds nothing, the result equals this row."""
+        entry = self.entry.merge(other.entry)
+        merged = self._replace(
+            state=entry.state,
+            node=entry.node,
+            term=entry.term,
+            duration_ms=entry.duration_ms,
+            code=entry.code,
+            gap_ms=entry.gap_ms,
+            attempts=max(self.attempts, other.attempts),
+            stop_cause=max(self.stop_cause, other.stop_cause),
+        )
+        return self if merged == self else merged._replace(changed_ms=max(self.changed_ms, other.changed_ms))
+
+    def supersedes(self, other: "LoggedRun") -> bool:
+        """Return whether this row makes another one of the same job redundant.
+
+        Every node may record a miss or a skip, each with its own time, and a miss may turn out to be false.
+        The history then drops an entry. Copying that removal would not suffice, because a peer that has not
+        seen it would bring the row back. So each log decides from the rows themselves.
+        """
+        is_same_tick = self.entry.is_same_tick(other.entry)
+        if other.state == RunState.MISSED:
+            return is_same_tick and (self.state != RunState.MISSED or self.key < other.key)
+        if self.state in SKIP_STATES and other.state in SKIP_STATES:
+            is_same_skip = self.id == other.id and abs(self.tick_ms - other.tick_ms) < DEFAULT_GAP_MS
+            return (is_same_tick or is_same_skip) and self.key < other.key
+        return False
+
+
+def decode_job_key(value: object) -> JobKey:
+    """Split `job:election`, or raise ValueError."""
+    job, election = require_string(value).split(":")
+    return require_name(job), require_name(election)
+
+
+def decode_row_key(values: Sequence[Any]) -> RowKey:
+    """Validate a row's key, or raise ValueError."""
+    tick_ms, job, run_id = values
+    decode_job_key(job)
+    return require_timestamp_ms(tick_ms), job, require_name(run_id)

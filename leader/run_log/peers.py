@@ -1,0 +1,142 @@
+"""Read-only requests between agents, through each node's own Pub/Sub channel on one Redis server.
+
+The messages share a link with the heartbeats. So each is small, a node has one request and one reply in
+flight, and after each it pauses for as long as that took. Whoever can publish can forge any of them.
+
+A message is a compressed JSON object in base64: `{"id", "from", "request"}` or `{"id", "reply"}`.
+"""
+
+import asyncio
+import json
+import zlib
+from base64 import b64decode, b64encode
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from secrets import token_hex
+from typing import Any, NamedTuple
+
+from leader.base import clock
+from leader.base.durations import SECOND_NS
+from leader.base.sanitize import is_valid_name, printable
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.problems import RedisRequestError
+from leader.run_log.database import LogUnavailableError
+
+Content = Mapping[str, Any]
+PAGE_BYTES = 4096
+"""The most data in one reply: of output, or of compressed rows."""
+MAX_MESSAGE_CHARS, MAX_JSON_BYTES = 2 * PAGE_BYTES, 16 * PAGE_BYTES
+MAX_ERROR_CHARS = 300
+MAX_QUEUED_REQUESTS = 64
+REPLY_TIMEOUT_S = 2.5
+
+
+class _PeerRequest(NamedTuple):
+    server: RedisServerClient
+    id: str
+    sender: str
+    content: Content
+    received_ns: int
+
+
+class PeerChannel:
+    """Send requests to other agents, and serve theirs."""
+
+    def __init__(self, node: str, responding_servers: Callable[[], list[RedisServerClient]]) -> None:
+        self._node = node
+        self._responding_servers = responding_servers
+        self._requests = asyncio.Queue[_PeerRequest](MAX_QUEUED_REQUESTS)
+        self._awaited_replies: dict[str, asyncio.Future[Content]] = {}
+        self._turn = asyncio.Lock()
+        self._next_request_ns = 0
+        self._last_working_server = ""
+
+    def on_message(self, server: RedisServerClient, text: str) -> None:
+        """Handle a message on this node's channel. An invalid one is ignored."""
+        match decode_message(text):
+            case {"id": request_id, "from": sender, "request": dict(content)}:
+                if is_valid_name(request_id) and is_valid_name(sender) and not self._requests.full():
+                    self._requests.put_nowait(
+                        _PeerRequest(server, request_id, sender, content, clock.now_ns())
+                    )
+            case {"id": str(request_id), "reply": dict(content)}:
+                if (reply := self._awaited_replies.get(request_id)) and not reply.done():
+                    reply.set_result(content)
+
+    async def request(self, node: str, content: Content) -> Content:
+        """Return a node's reply, trying one Redis server after another.
+
+        Raises:
+            LogUnavailableError: the node does not reply, or reports an error.
+        """
+        servers = sorted(
+            self._responding_servers(), key=lambda it: (it.name != self._last_working_server, it.name)
+        )
+        if not servers:
+            raise LogUnavailableError(f"{node} cannot be asked, because no Redis server responds")
+        for server in servers:
+            if (reply := await self._request_through(server, node, content)) is not None:
+                self._last_working_server = server.name
+                if isinstance(error := reply.get("error"), str):
+                    raise LogUnavailableError(f"on {node}, {printable(error, MAX_ERROR_CHARS)}")
+                return reply
+        raise LogUnavailableError(f"{node} is down or does not respond")
+
+    async def _request_through(
+        self, server: RedisServerClient, node: str, content: Content
+    ) -> Content | None:
+        async with self._turn:
+            await asyncio.sleep((self._next_request_ns - clock.now_ns()) / SECOND_NS)
+            request_id, sent_ns = token_hex(8), clock.now_ns()
+            self._awaited_replies = {request_id: asyncio.get_running_loop().create_future()}
+            with suppress(RedisRequestError, TimeoutError):
+                async with asyncio.timeout(REPLY_TIMEOUT_S):
+                    if await _publish(
+                        server, node, {"id": request_id, "from": self._node, "request": content}
+                    ):
+                        reply = await self._awaited_replies[request_id]
+                        self._next_request_ns = clock.now_ns() + _pause_ns(sent_ns)
+                        return reply
+        return None
+
+    async def serve(self, respond: Callable[[Content], Awaitable[Content]]) -> None:
+        """Reply to requests until cancelled. `respond` raises ValueError for an invalid one."""
+        while True:
+            request = await self._requests.get()
+            started_ns = clock.now_ns()
+            if started_ns - request.received_ns > REPLY_TIMEOUT_S * SECOND_NS:
+                continue
+            try:
+                reply = await respond(request.content)
+            except ValueError:
+                reply = {"error": "the agent does not understand the request"}
+            except LogUnavailableError as error:
+                reply = {"error": str(error)}
+            with suppress(RedisRequestError, TimeoutError):
+                async with asyncio.timeout(REPLY_TIMEOUT_S):
+                    await _publish(request.server, request.sender, {"id": request.id, "reply": reply})
+            await asyncio.sleep(_pause_ns(started_ns) / SECOND_NS)
+
+
+def compress(content: object) -> bytes:
+    """Encode a value as compressed JSON."""
+    return zlib.compress(json.dumps(content, separators=(",", ":")).encode())
+
+
+def decode_message(text: str) -> object:
+    """Return the content of a message, or None if it is invalid or too large."""
+    if len(text) <= MAX_MESSAGE_CHARS:
+        with suppress(ValueError, RecursionError, zlib.error):
+            return json.loads(zlib.decompressobj().decompress(b64decode(text), MAX_JSON_BYTES))
+    return None
+
+
+async def _publish(server: RedisServerClient, node: str, message: Content) -> bool:
+    """Send a message, and return whether anyone has subscribed to the node's channel."""
+    channel, text = server.keyspace.node_channel(node), b64encode(compress(message)).decode()
+    return bool(await server.exchange_bulk(lambda connection: connection.execute("PUBLISH", channel, text)))
+
+
+def _pause_ns(started_ns: int) -> int:
+    """Return the pause that leaves half of a slow link to others. A freeze must not lengthen it."""
+    return min(clock.now_ns() - started_ns, SECOND_NS)

@@ -1,0 +1,140 @@
+"""The run log's queries: listing runs from this node's file, and fetching output from a run's node."""
+
+import asyncio
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+
+from leader.base import clock
+from leader.base.scheduling import run_in_slices
+from leader.base.steps import collect
+from leader.membership.entry import RUN_LOG
+from leader.model.run_log import UNKNOWN_RESULT, ListedRun, OutputPage, OutputState, RunListing, RunLogGap
+from leader.model.runs import FINISHED_STATES, RunState
+from leader.model.view import ClusterView
+from leader.run_log import run_table
+from leader.run_log.copier import RunLogCopier
+from leader.run_log.coverage import Period, gaps_before, parts_within
+from leader.run_log.database import LogUnavailableError
+from leader.run_log.logged_run import LoggedRun, decode_job_key
+from leader.run_log.output_log import OutputLog, OutputRequest, decode_page
+from leader.run_log.peers import Content, PeerChannel
+from leader.run_log.recorder import JobHistories, RunRecorder
+from leader.run_log.run_table import RunQuery
+
+FETCH_TIMEOUT_S = 8
+"""Shorter than the commands' timeout, so that they name the node that is at fault."""
+
+
+class RunLogService:
+    """Answer the queries of local clients and of other agents."""
+
+    def __init__(
+        self,
+        node: str,
+        *,
+        recorder: RunRecorder,
+        outputs: OutputLog,
+        channel: PeerChannel,
+        histories: JobHistories,
+        cluster: ClusterView,
+    ) -> None:
+        self.outputs = outputs
+        self.channel = channel
+        self.copier = RunLogCopier(recorder, channel, lambda: cluster.nodes_with(RUN_LOG) & cluster.alive())
+        self._node = node
+        self._recorder = recorder
+        self._histories = histories
+        self._cluster = cluster
+        self._listing_turn = asyncio.Lock()
+        """Anyone may list runs. Their queries wait here, so that at most one is ahead of a write."""
+
+    async def list_runs(self, query: RunQuery) -> RunListing:
+        """Return the runs that match a query, or raise `LogUnavailableError`."""
+        recorder = self._recorder
+        await self._histories.wait_synced()
+        async with self._listing_turn:
+            now_ms = clock.wall_ms()
+            with suppress(LogUnavailableError):  # the older runs can still be read
+                await recorder.flush()
+            coverage = recorder.coverage or await recorder.read(run_table.read_coverage)
+            is_copying = self.copier.is_copying
+            found = await recorder.read(partial(run_table.find, query=query))
+            alive = self._cluster.alive() if self._histories.has_majority() else None
+            runs = await run_in_slices(collect(partial(self._display, alive), found.runs), owner=self)
+        listed = Period(found.runs[-1].tick_ms if found.has_more else query.since_ms, query.until_ms)
+        gaps = tuple(RunLogGap(*gap) for gap in gaps_before(coverage, now_ms) if parts_within([gap], listed))
+        return RunListing(
+            node=self._node,
+            now_ms=now_ms,
+            runs=tuple(runs),
+            next_cursor=",".join(map(str, found.runs[-1].key)) if found.has_more else "",
+            gaps=gaps,
+            trimmed_ms=found.trimmed_ms if found.trimmed_ms >= max(1, listed.since_ms) else None,
+            is_copying=is_copying and bool(gaps),
+            storage_problem=recorder.database.problem,
+        )
+
+    async def has_job(self, job: str) -> bool:
+        """Return whether the log has a run of this job, or raise `LogUnavailableError`."""
+        return await self._recorder.read(partial(run_table.has_job, job=job))
+
+    def _display(self, alive: Collection[str] | None, run: LoggedRun) -> ListedRun:
+        key, entry = decode_job_key(run.job), run.entry
+        if entry.state == RunState.RUNNING:
+            # A history keeps all running runs, so one that it lacks has ended unseen.
+            entry = self._histories.get(key).find(run.id) or entry._replace(state=UNKNOWN_RESULT)
+        if entry.state == RunState.RUNNING and alive is not None and entry.node not in alive:
+            entry = entry._replace(state=RunState.INTERRUPTED)
+        has_result = entry.state in FINISHED_STATES
+        return ListedRun(
+            id=run.id,
+            state=entry.state,
+            node=entry.node,
+            term=entry.term,
+            started_ms=entry.started_ms,
+            duration_ms=entry.duration_ms if has_result else None,
+            code=entry.code if has_result else None,
+            manual=entry.is_manual,
+            job=key[0],
+            election=key[1],
+            tick_ms=run.tick_ms,
+            attempts=run.attempts,
+            stop_cause=run.stop_cause,
+        )
+
+    async def read_output(self, node: str, request: OutputRequest) -> OutputPage:
+        """Return a page of the output that `node` has logged, or the reason why there is none."""
+        if node in self._cluster.nodes_without(RUN_LOG):
+            return OutputPage(
+                OutputState.ABSENT, reason=f"{node} runs an older version of leader, which logs none"
+            )
+        try:
+            async with asyncio.timeout(FETCH_TIMEOUT_S):
+                if node == self._node:
+                    return await self.outputs.read(request)
+                return decode_page(await self.channel.request(node, {"kind": "output", **request._asdict()}))
+        except LogUnavailableError as error:
+            reason = str(error)
+        except TimeoutError:
+            reason = f"{node} is down or does not respond"
+        except ValueError:
+            reason = f"the reply from {node} is invalid"
+        return OutputPage(OutputState.UNREACHABLE, reason=reason)
+
+    async def respond(self, request: Content) -> Content:
+        """Answer another agent.
+
+        Raises:
+            ValueError: the request is invalid.
+            LogUnavailableError: the file cannot be read.
+        """
+        match request.get("kind"):
+            case "output":
+                return asdict(await self.outputs.read(OutputRequest.decode(request)))
+            case "coverage":
+                return await self.copier.respond_with_coverage(request)
+            case "runs":
+                return await self.copier.respond_with_runs(request)
+        raise ValueError("unknown request")
