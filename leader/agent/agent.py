@@ -316,6 +316,7 @@ class Agent:
                 self._on_announcement,
                 partial(self.records.on_message, name),
                 on_calls=self.features.on_calls_announced,
+                on_peer_message=partial(self.features.on_peer_message, worker.instance),
             )
             yield f"notices {name}", subscription
         yield "jobs", self.jobs.run()

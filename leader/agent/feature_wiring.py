@@ -51,6 +51,12 @@ from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.redis_client.client import RedisServerClient
+from leader.run_log import output_table, run_table
+from leader.run_log.database import LogDatabase
+from leader.run_log.output_log import OutputLog
+from leader.run_log.peers import PeerChannel
+from leader.run_log.recorder import RunRecorder
+from leader.run_log.service import RunLogService
 from leader.service_failover.monitor import ServiceFailoverMonitor
 from leader.setup.addresses import hosts_server
 
@@ -99,6 +105,7 @@ class FeatureWiring:
         features.service_failover.start(self._start_service_failover)
         features.job_history.start(self._start_job_history)
         features.job_trend.start(self._start_job_trend)
+        features.run_log.start(self._start_run_log)
         features.alerts.start(self._start_alerts)
         features.safeguards.start(self._start_safeguards)
         features.catch_up.start(self._start_catch_up)
@@ -226,6 +233,39 @@ class FeatureWiring:
         # After a failure the agent keeps running, so its event loop must not wait for the disk.
         scope.on_close(lambda: None if scope.failed.is_set() else trends.close())
         return trends
+
+    def _start_run_log(self, scope: FeatureScope) -> RunLogService:
+        agent, config, state = self._agent, self._config, self._directories.state
+        history, run_control = agent.job_service.history, agent.job_service.run_control
+        run_file = LogDatabase(state / f"runs-{config.cluster}.db", run_table.SCHEMA)
+        output_file = LogDatabase(state / f"output-{config.cluster}.db", output_table.SCHEMA)
+        recorder = RunRecorder(run_file, history, run_control.find_details)
+        outputs = OutputLog(
+            config, output_file, history, lambda nonce: nonce in agent.jobs.runs.local_nonces()
+        )
+        channel = PeerChannel(
+            config.node.name, lambda: [agent.workers[name].instance for name in agent.cluster.responding()]
+        )
+        service = RunLogService(
+            config.node.name,
+            recorder=recorder,
+            outputs=outputs,
+            channel=channel,
+            histories=history,
+            cluster=agent.cluster,
+        )
+        scope.listen(history.listeners, recorder.on_history_change)
+        scope.listen(history.listeners, outputs.on_history_change)
+        scope.listen(run_control.detail_listeners, recorder.on_details_change)
+        scope.add_task(recorder.run)
+        scope.add_task(service.copier.run)
+        scope.add_task(outputs.write_claims)
+        scope.add_task(outputs.expire)
+        scope.add_task(partial(channel.serve, service.respond))
+        # After a failure the agent keeps running, so its event loop must not wait for the disk.
+        scope.on_close(lambda: run_file.close() if scope.failed.is_set() else recorder.write_before_exit())
+        scope.on_close(lambda: output_file.close() if scope.failed.is_set() else outputs.write_before_exit())
+        return service
 
     def _start_alerts(self, scope: FeatureScope) -> AlertService:
         agent = self._agent

@@ -17,6 +17,7 @@ from leader.base.snapshot import JobView, LeadershipPeriodView
 from leader.base.steps import Steps
 from leader.catch_up.service import CatchUpService
 from leader.claims.runs import ReportRunOutcome
+from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.policy import CronHandoverPolicy, cron_report
@@ -52,6 +53,10 @@ from leader.model.services import ServiceReport
 from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_recorder import LeadershipHistoryRecorder
+from leader.redis_client.client import RedisServerClient
+from leader.run_log.output_table import OutputKey
+from leader.run_log.service import RunLogService
+from leader.server.peers import PeerCredentials
 from leader.service_failover.monitor import ServiceFailoverMonitor
 
 
@@ -144,6 +149,7 @@ class AgentFeatures:
         self.leadership_history = SupervisedFeature[LeadershipHistoryComponents]("leadership_history")
         self.job_history = SupervisedFeature[JobHistoryComponents]("job_history")
         self.job_trend = SupervisedFeature[JobTrendService]("job_trend")
+        self.run_log = SupervisedFeature[RunLogService]("run_log")
         self.alerts = SupervisedFeature[AlertService](ALERTS, full_check_interval_s())
         self.safeguards = SupervisedFeature[SafeguardService]("safeguards")
         self.catch_up = SupervisedFeature[CatchUpService]("catch_up")
@@ -159,6 +165,7 @@ class AgentFeatures:
             self.leadership_history,
             self.job_history,
             self.job_trend,
+            self.run_log,
             self.alerts,
             self.safeguards,
             self.catch_up,
@@ -199,6 +206,15 @@ class AgentFeatures:
     def on_calls_announced(self, announcement: CallAnnouncement) -> None:
         """Pass on a node's announcement of its calls of `leader once`."""
         self.cron_failover.call(lambda cron: cron.readiness.on_calls_announced(announcement), None)
+
+    def on_peer_message(self, server: RedisServerClient, text: str) -> None:
+        """Pass on another agent's request or reply."""
+        self.run_log.call(lambda service: service.channel.on_message(server, text), None)
+
+    def open_output_log(self, request: JobClaimRequest, peer: PeerCredentials) -> bool:
+        """Make a client the owner of its new run's output, and return whether that is logged."""
+        key = OutputKey(":".join(request.job_key), request.nonce)
+        return self.run_log.call(lambda service: service.outputs.on_claim(key, peer.uid), default=False)
 
     def on_registry_read(self) -> None:
         """Update the other nodes' inventories and services."""

@@ -45,7 +45,7 @@ from leader.inventory.command_differences import find_command_differences
 from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route, scanned_leaders
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.reminders import describe_inactive_jobs
-from leader.job_history.routes import JobControlRoutes, JobListRoutes
+from leader.job_history.routes import JobControlRoutes, JobListRoutes, check_job
 from leader.job_history.trend_service import register_job_trend_route
 from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
@@ -61,6 +61,7 @@ from leader.problems.safeguard_rules import without_evidence
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
 from leader.records.store import LOADING_MESSAGE
+from leader.run_log.routes import RunLogRoutes
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
@@ -123,14 +124,18 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
         feature.probe = routes.probe
         return routes
 
+    def routes_after_loading(feature: SupervisedFeature[Any]) -> FeatureRoutes:
+        routes = RoutesAfterLoading(feature.name, router, feature.route_context, agent.records.loaded)
+        feature.probe = routes.probe
+        return routes
+
     def recent_runs(job: str) -> Steps[list[JobView]]:
         return features.job_history.require().display.views(job)
 
     job_list = JobListRoutes(lambda: agent.job_service, partial(_refresh_runs, agent), recent_runs)
-    display = features.job_history
-    job_routes = RoutesAfterLoading(display.name, router, display.route_context, agent.records.loaded)
-    display.probe = job_routes.probe
-    job_list.register(job_routes)
+    job_list.register(routes_after_loading(features.job_history))
+    run_log = RunLogRoutes(features.run_log.require, partial(check_job, agent.job_service), permissions)
+    run_log.register(routes_after_loading(features.run_log))
     register_job_trend_route(
         routes_of(features.job_trend), lambda job: features.job_trend.require().report(job)
     )
@@ -199,6 +204,7 @@ def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
         store_output,
         agent.job_service.run_control,
         check_late_run,
+        agent.features.open_output_log,
     )
 
 

@@ -13,7 +13,7 @@ from leader.redis_client.client import RedisServerClient
 from leader.redis_client.pubsub import MessageHandler
 
 
-async def subscribe_to_cluster(
+async def subscribe_to_cluster(  # noqa: PLR0913 - one callback for each channel
     instance: RedisServerClient,
     on_lease_record: Callable[[PublishedLeaseRecord], None],
     on_run: Callable[[RunRecord], None] = lambda _run: None,
@@ -21,6 +21,7 @@ async def subscribe_to_cluster(
     on_shared_record: MessageHandler = lambda _message: None,
     *,
     on_calls: Callable[[CallAnnouncement], None] = lambda _announcement: None,
+    on_peer_message: MessageHandler = lambda _message: None,
 ) -> None:
     """Decode the cluster's Pub/Sub messages and pass them to the callbacks, until cancelled.
 
@@ -33,5 +34,6 @@ async def subscribe_to_cluster(
         keyspace.successors_channel: lambda text: on_announcement(decode_announcement(json.loads(text))),
         keyspace.shared_record_channel: on_shared_record,
         keyspace.calls_channel: lambda text: on_calls(decode_calls(text)),
+        keyspace.node_channel(keyspace.node): on_peer_message,
     }
     await instance.subscribe(handlers, on_subscribed=lambda: on_shared_record(""))

@@ -4,7 +4,6 @@ The agent decides claims. Each request is authorized by the peer credentials tha
 """
 
 import asyncio
-from base64 import b64decode
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
@@ -53,6 +52,8 @@ from leader.server.router import FeatureRoutes
 END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 RECORD_TIMEOUT_S = 2.0
 """How long the response to a result report waits for a majority to store it."""
+MAX_REPORTED_OUTPUT_BYTES = MAX_OUTPUT_BYTES * 3 // 2
+"""All that fits into a request. The agent keeps the end."""
 MAX_TIMESTAMP_NS = 2**63
 UNSAVED_MESSAGE = (
     "the job was not started, because the agent cannot save the start, and catching up could repeat it: "
@@ -103,6 +104,7 @@ class ClaimRouteCallbacks:
     Attributes:
         explain_unclaimed: Explains why no node claimed a scheduled run in the given election.
         check_late_run: Returns the current term if a late run may be claimed in it, or raises `Refused`.
+        open_output_log: Makes a client the owner of a granted run's output, and returns whether it is logged.
     """
 
     explain_unclaimed: Callable[[str], str]
@@ -110,6 +112,7 @@ class ClaimRouteCallbacks:
     store_output: StoreOutput
     stop_requests: RunStopRequests
     check_late_run: Callable[[JobClaimRequest], Awaitable[int]]
+    open_output_log: Callable[[JobClaimRequest, PeerCredentials], bool]
 
 
 class ClaimRoutes:
@@ -149,7 +152,7 @@ class ClaimRoutes:
 
     # Claims.
 
-    def _claim(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+    def _claim(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
         """Handle a client's request for the exclusive right to execute a scheduled run of `job`.
 
         The response is delayed until the agent has decided whether the client may run the job.
@@ -160,9 +163,9 @@ class ClaimRoutes:
         request = self._parse_claim(job, body)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        return _deferred_job_response(partial(self._await_decision, request))
+        return _deferred_job_response(partial(self._await_decision, request, _output_sender(body, peer)))
 
-    def _claim_late(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+    def _claim_late(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
         """Handle a request to start the missed run of `job` that was due at `tick_ms`.
 
         Raises:
@@ -175,16 +178,18 @@ class ClaimRoutes:
             return no_such_election(self._driver.electors, request.election)
         # A shorter gap could overlook a start from a slow clock, and an interrupted run may have started.
         request = replace(request, gap_ms=max(request.gap_ms, DEFAULT_GAP_MS), reruns_interrupted=False)
-        return _deferred_job_response(partial(self._await_late_decision, request))
+        return _deferred_job_response(partial(self._await_late_decision, request, _output_sender(body, peer)))
 
-    async def _await_late_decision(self, request: JobClaimRequest) -> HttpResponse:
+    async def _await_late_decision(
+        self, request: JobClaimRequest, sender: PeerCredentials | None
+    ) -> HttpResponse:
         try:
             term = await self._callbacks.check_late_run(request)
         except Refused as error:
             return job_error_response(409, str(error))
-        return await self._await_decision(replace(request, checked_term=term))
+        return await self._await_decision(replace(request, checked_term=term), sender)
 
-    def _start(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+    def _start(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
         """Validate a request to run a job manually, and respond with whether the run may start.
 
         Raises:
@@ -193,9 +198,12 @@ class ClaimRoutes:
         request = self._parse_claim(job, body, MANUAL_NONCE_PREFIX)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        return _deferred_job_response(partial(self._start_manual_run, request, force=body.flag("force")))
+        sender, force = _output_sender(body, peer), body.flag("force")
+        return _deferred_job_response(partial(self._start_manual_run, request, sender, force=force))
 
-    async def _start_manual_run(self, request: JobClaimRequest, *, force: bool) -> HttpResponse:
+    async def _start_manual_run(
+        self, request: JobClaimRequest, sender: PeerCredentials | None, *, force: bool
+    ) -> HttpResponse:
         await self._driver.wait_resumed(request.election)
         try:
             running = await self._callbacks.start_manual_run(request, force=force)
@@ -204,7 +212,7 @@ class ClaimRoutes:
         if running.nonce == request.nonce:
             # It cancels a catch-up. The history has it too, so a failing disk need not stop an operator.
             await self._jobs.save_start(request)
-            return self._granted_response(request, running.term)
+            return self._granted_response(request, running.term, sender)
         return conflict_response(request, JobClaimDecision.OVERLAPS, running)
 
     def _parse_claim(self, job: str, body: JsonRequestBody, nonce_prefix: str = "") -> JobClaimRequest:
@@ -235,7 +243,7 @@ class ClaimRoutes:
             has_catch_up=not body.flag("no_catch_up"),
         )
 
-    async def _await_decision(self, request: JobClaimRequest) -> HttpResponse:
+    async def _await_decision(self, request: JobClaimRequest, sender: PeerCredentials | None) -> HttpResponse:
         tick = await self._jobs.claim(self._with_resume_wait(request))
         if tick is None or tick.decision is None:
             return claim_response(
@@ -245,7 +253,7 @@ class ClaimRoutes:
             )
         decision = str(tick.decision)
         if tick.decision is JobClaimDecision.YOURS:
-            return self._granted_response(request, tick.term)
+            return self._granted_response(request, tick.term, sender)
         if tick.decision is JobClaimDecision.DISABLED:  # older clients would treat a new decision as an error
             return with_flag(claim_response(request, JobClaimDecision.TAKEN), "Leader-Disabled")
         if tick.decision is JobClaimDecision.UNSAVED:
@@ -265,12 +273,16 @@ class ClaimRoutes:
         hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
         return f"no node has started this job within {waited}: {reason}{hint}"
 
-    def _granted_response(self, request: JobClaimRequest, term: int) -> HttpResponse:
+    def _granted_response(
+        self, request: JobClaimRequest, term: int, sender: PeerCredentials | None
+    ) -> HttpResponse:
         cluster, node = self._config.cluster, self._config.node.name
         called = clock.utc_iso(request.tick_ms)
         response = claim_response(
             request, JobClaimDecision.YOURS, cluster=cluster, node=node, term=term, tick=called
         )
+        if sender is not None and self._callbacks.open_output_log(request, sender):
+            response = with_flag(response, "Leader-Log-Output")
         return with_flag(response, "Leader-Keep-Output") if self._config.jobs.keep_output else response
 
     def _with_resume_wait(self, request: JobClaimRequest) -> JobClaimRequest:
@@ -344,7 +356,7 @@ class ClaimRoutes:
             BadRequestError: the body is invalid.
         """
         state = RunState(body.choice("state", tuple(map(str, END_STATES))))
-        ended, output = self._parse_run(job, body, state), _parse_output(body)
+        ended, output = self._parse_run(job, body, state), body.binary("output", MAX_REPORTED_OUTPUT_BYTES)
         truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
         cause, time_limit_ms = _parse_stop_cause(body), body.number("time_limit_ms", 0)
         alert_after = body.number("alert_after", 1)
@@ -404,11 +416,9 @@ def _parse_stop_cause(body: JsonRequestBody) -> str:
     return cause and validate_name(cause, "stop_cause")
 
 
-def _parse_output(body: JsonRequestBody) -> bytes:
-    try:
-        return b64decode(body.text("output", 2 * MAX_OUTPUT_BYTES), validate=True)
-    except ValueError:
-        raise BadRequestError("output must be a string in base64") from None
+def _output_sender(body: JsonRequestBody, peer: PeerCredentials | None) -> PeerCredentials | None:
+    """Return the client if it can send its job's output to the log. The library and older guards cannot."""
+    return peer if body.flag("sends_output") else None
 
 
 async def _await_recorded(written: asyncio.Event) -> HttpResponse:

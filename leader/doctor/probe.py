@@ -117,6 +117,7 @@ def _no_op_commands(keyspace: ClusterRedisKeyspace, elections: list[str]) -> lis
             keyspace.successors_channel,
             keyspace.calls_channel,
             keyspace.shared_record_channel,
+            keyspace.node_channel("doctor:probe"),
         ),
     ]
 

@@ -156,6 +156,11 @@ async def _execute(
     return json_response(404, {"error": message, "matches": []})
 
 
+def check_job(service: JobManagementService, name: str) -> Steps[HttpResponse | None]:
+    """Return the 404 response if neither a crontab nor a history has a job of this name."""
+    return None if service.jobs_named(name) else (yield from _no_such_job(service, name))
+
+
 def _no_such_job(service: JobManagementService, name: str) -> Steps[HttpResponse]:
     """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
     name = name[: MAX_NAME_LENGTH + 1]

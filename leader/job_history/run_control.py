@@ -77,6 +77,8 @@ class JobRunControl:
         self._details = (
             records.table(RUN_DETAILS_SCHEMA) if records else ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
         )
+        self.detail_listeners = self._details.listeners
+        """Callbacks that get the `job:election` of changed details."""
         self._guards: dict[str, EventListener] = {}
         """The event stream of each connected guard, by run ID."""
         self.stop_requests.listeners.append(self._notify_guards)

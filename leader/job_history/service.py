@@ -6,7 +6,7 @@ from dataclasses import replace
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
-from leader.base.sanitize import printable
+from leader.base.sanitize import name_argument, printable
 from leader.base.steps import Steps, collect, run_at_once
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.tick_claim import JobClaimRequest
@@ -289,7 +289,8 @@ class JobManagementService:
         keys = [(job.job, job.election) for job in jobs if job.has_output]
         if not keys:
             _require_once(jobs, "keep its output")
-            reason = "only failed runs of leader once or leader-once keep it"
+            last_run = f"leader job logs --run last {name_argument(jobs[0].job)}"
+            reason = f"only failed runs of leader once or leader-once keep it here; try `{last_run}`"
             remedy = "run `leader config set jobs.keep_output true` on every node"
             advice = reason if self._keeps_output else remedy
             raise Refused(f"no output of {jobs[0].job} is stored: {advice}")

@@ -112,6 +112,11 @@ class JobHistoryStore:
         """Whether the job histories have been read from Redis since this agent started."""
         return self._records.has_synced
 
+    @property
+    def is_current(self) -> bool:
+        """Whether this node has synced, and still receives the other nodes' changes."""
+        return self.has_synced and self.has_majority() and not self._records.sync_problem
+
     def has_majority(self) -> bool:
         """Return whether a majority of the Redis servers responds. Only then is a silent node dead."""
         return self._records.has_majority()

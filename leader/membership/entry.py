@@ -77,6 +77,7 @@ WAITING_CALLS = "waiting-calls"
 JOB_STOP = "job-stop"
 OWED_LINES = "owed-lines"
 MUTES = "mutes"
+RUN_LOG = "run-log"
 ALERTS_V3, ALERTS_V4 = "alerts-v3", "alerts-v4"
 """Older agents choose the sender of an alert by these, instead of by `alert_kinds`."""
 FEATURES = (
@@ -90,6 +91,7 @@ FEATURES = (
     MUTES,
     ALERTS_V3,
     ALERTS_V4,
+    RUN_LOG,
 )
 """The features of this version that other nodes must check for, because older agents lack them."""
 

@@ -99,6 +99,10 @@ class ClusterRedisKeyspace:
         """The Pub/Sub channel on which followers announce their calls of `leader once`."""
         return f"{self.channel}:calls"
 
+    def node_channel(self, node: str) -> str:
+        """Return the Pub/Sub channel for the requests and replies to one node."""
+        return f"{self.channel}:node:{node}"
+
     @property
     def jobs_channel(self) -> str:
         """The channel for job run updates."""

@@ -1,7 +1,9 @@
 """Validation of the JSON bodies of API requests."""
 
 import json
+from base64 import b64decode
 from collections.abc import Mapping
+from contextlib import suppress
 
 from leader.base.sanitize import NAME_RULE, is_printable, is_valid_name
 
@@ -60,6 +62,14 @@ class JsonRequestBody:
                 f"at position {value.index(char) + 1}"
             )
         return value.strip()
+
+    def binary(self, name: str, max_bytes: int) -> bytes:
+        """Return the bytes of a field in base64, which defaults to empty."""
+        value = self._content.get(name, "")
+        with suppress(ValueError):
+            if isinstance(value, str) and len(data := b64decode(value.strip(), validate=True)) <= max_bytes:
+                return data
+        raise BadRequestError(f"{name} must be a string in base64, of at most {max_bytes} bytes")
 
     def has(self, name: str) -> bool:
         """Return whether a field is present and not null."""

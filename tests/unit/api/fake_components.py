@@ -273,6 +273,7 @@ def fake_router(source: "FakeSource") -> Router:
         jobs.store_output,
         source.run_control,
         jobs.check_late_run,
+        lambda _request, _peer: False,
     )
     claims = ClaimRoutes(config, driver, FakeCoordinator(source), permissions, callbacks)
     claims.register(router.feature("claims"))

@@ -40,6 +40,8 @@ class Process:
         self.tasks, self.sockets = WeakSet(), WeakSet()
         self.locks = {}
         """The inode of each file that it has locked, by descriptor."""
+        self.databases = []
+        """Its SQLite connections, whose locks must end with it."""
         self._unfinished_tasks = []
         self._handlers, self._pending_signals = {}, []
         self._context = contextvars.Context()
@@ -55,9 +57,14 @@ class Process:
             except BaseException as error:  # noqa: BLE001 - raised again in the test
                 self.loop.fail(error)
             self._unfinished_tasks.clear()
-            self.ended.set()
+            self._end()
 
         self._unfinished_tasks.append(self.loop.create_task(run()))  # the loop keeps no strong reference
+
+    def _end(self) -> None:
+        self.ended.set()
+        for connection in self.databases:
+            connection.close()
 
     @property
     def is_running(self) -> bool:
@@ -123,7 +130,7 @@ class Process:
         self._unfinished_tasks += self.tasks  # the garbage collector would run their `finally` blocks
         self.freeze()
         self.result = KILLED
-        self.ended.set()
+        self._end()
         for sock in self.sockets:
             if sock.fileno() >= 0:
                 sock.is_abandoned = True

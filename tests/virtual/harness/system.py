@@ -8,8 +8,10 @@ import os
 import posix
 import queue
 import random
+import shutil
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
 import threading
@@ -120,6 +122,19 @@ def _write(descriptor: int, data: bytes) -> int:
 
 replaces(os, "fsync")(lambda _descriptor: None)
 replaces(os, "fdatasync")(lambda _descriptor: None)
+
+
+@replaces(shutil, "disk_usage")
+def _disk_usage(path):
+    usage = _disk_usage.original(path)
+    return usage._replace(free=0) if current_process().machine.is_disk_full else usage
+
+
+@replaces(sqlite3, "connect")
+def _connect_database(*arguments, **options) -> sqlite3.Connection:
+    connection = _connect_database.original(*arguments, **options)
+    current_process().databases.append(connection)
+    return connection
 
 
 def _replace_stat(name: str) -> None:
