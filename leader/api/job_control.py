@@ -24,6 +24,7 @@ from leader.model.job_status import (
     CatchUpReport,
     JobOutputView,
     JobRunNotes,
+    JobRunSummary,
     JobStatus,
     JobStatusReport,
     JobTrend,
@@ -31,6 +32,7 @@ from leader.model.job_status import (
     decode_job_document,
 )
 from leader.model.mutes import MuteChangeResult
+from leader.model.run_log import OutputPage, RunListing
 
 METHOD_NOT_ALLOWED = 405
 Model = TypeVar("Model")
@@ -85,6 +87,29 @@ def fetch_job_output(client: AgentClientBase, job: str, election: str | None = N
         LeaderError: the job is unknown, or the agent is unreachable or outdated.
     """
     return _request(client, JobOutputView, f"/v1/jobs/{quote(job)}/logs", {"election": election})
+
+
+def fetch_runs(client: AgentClientBase, job: str = "", **filters: object) -> RunListing:
+    """Fetch runs from the run log. `filters` are the parameters of `/v1/runs`; None leaves one out.
+
+    Raises:
+        LeaderError: the job is unknown, or the agent is unreachable, outdated or without its log.
+    """
+    query = "&".join(f"{name}={quote(str(value))}" for name, value in filters.items() if value is not None)
+    return _request(client, RunListing, f"/v1/runs/{quote(job)}?{query}" if job else f"/v1/runs?{query}")
+
+
+def fetch_output_page(
+    client: AgentClientBase, job: str, election: str, run: JobRunSummary, attempt: int, position: int
+) -> OutputPage:
+    """Fetch the next bytes of a run's logged output, which are not escaped.
+
+    Raises:
+        LeaderError: the caller may not read them, or the agent is unreachable or outdated.
+    """
+    body = {"election": election, "id": run.id, "node": run.node, "started_ms": run.started_ms}
+    body |= {"attempt": attempt, "position": position}
+    return _request(client, OutputPage, f"/v1/runs/{quote(job)}/output", body)
 
 
 def fetch_run_notes(client: AgentClientBase, job: str) -> JobRunNotes:

@@ -4,7 +4,7 @@ COMMAND_GROUPS = {
     "Every day": {
         "status": ("leader.cli.quick_help", "Show whether anything is wrong, and which node leads."),
         "jobs": ("leader.cli.quick_help", "List the jobs, with their last and next runs."),
-        "job": ("leader.cli.job", "Show a job's output; run, stop, disable or clear it."),
+        "job": ("leader.cli.job", "Show a job's runs and output; run, stop or disable it."),
         "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
         "top": ("leader.cli.top", "The same as status, live and interactive."),
     },

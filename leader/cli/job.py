@@ -1,26 +1,26 @@
-"""`leader job`: read a job's output, or run, stop, disable, enable or clear it."""
+"""`leader job`: read a job's past runs and output, or run, stop, disable, enable or clear it."""
 
-import json
 import time
-from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
 from leader.api.client import Client
-from leader.api.job_control import JobChangeResult, change_job, fetch_job_output, fetch_job_status
+from leader.api.job_control import JobChangeResult, change_job, fetch_job_status
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.cli.catch_up import catch_up_missed_runs
 from leader.cli.control import CONTROL_TIMEOUT, SocketOption, TimeoutOption, make_client, parse_for_option
-from leader.cli.job_run import describe_run, print_note, run_job
+from leader.cli.job_log.logs import show_last_failure, show_run_output
+from leader.cli.job_log.runs import parse_limit, parse_period, show_runs
+from leader.cli.job_run import print_note, run_job
 from leader.cron.job_lines import job_line_text
 from leader.errors import Refused, UsageError
 from leader.jobs.line_name import looks_generated
 from leader.jobs.options import parse_duration_option
-from leader.model.gap import MAX_OUTPUT_BYTES
 from leader.model.inventory import CronGuardCommand
 from leader.model.job_status import JobStatus
+from leader.model.run_log import DEFAULT_LISTED_RUNS
 
 job = typer.Typer(rich_markup_mode=None)
 
@@ -44,7 +44,7 @@ ElectionOption = Annotated[
 
 @job.callback(invoke_without_command=True)
 def group(context: typer.Context) -> None:
-    """Read a job's output, or run, stop, disable, enable or clear it.
+    """Read a job's past runs and output, or run, stop, disable, enable or clear it.
 
     `leader jobs` lists the jobs. Stop, disable, enable and clear apply to the whole cluster, and need root or
     the group in [api] group.
@@ -54,30 +54,65 @@ def group(context: typer.Context) -> None:
         raise typer.Exit(UsageError.exit_code)
 
 
-@job.command(short_help="Print the output of the last failed run.")
-def logs(
+@job.command(short_help="List past runs, of one job or of all.")
+def runs(  # noqa: PLR0913, PLR0917 - one for each option
+    name: str = typer.Argument(
+        "", help="One job; by default, all of them.", metavar="JOB", show_default=False
+    ),
+    since: str | None = typer.Option(
+        None, "--since", help="Only runs of this last period, such as 2d.", metavar="D"
+    ),
+    day: str | None = typer.Option(
+        None, "--on", help="Only runs of this local day, such as 2026-12-22.", metavar="DATE"
+    ),
+    failed: bool = typer.Option(False, "--failed", help="Only failed, stopped, interrupted and missed runs."),
+    limit: str = typer.Option(
+        str(DEFAULT_LISTED_RUNS), "--limit", help="Show at most this many runs; 0 shows all.", metavar="N"
+    ),
+    as_json: bool = typer.Option(False, "--json", help="Print JSON."),
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """List the past runs on all nodes, newest first, including missed and skipped ones.
+
+    Each row begins with the ID that `leader job logs --run` takes. If runs may be missing, a note on
+    standard error says why.
+    """
+    filters = parse_period(since, day) | {"failed": int(failed)}
+    show_runs(
+        make_client(socket, timeout),
+        name and _require_name(name),
+        filters,
+        parse_limit(limit),
+        as_json=as_json,
+    )
+
+
+@job.command(short_help="Print the output of a run, or follow it.")
+def logs(  # noqa: PLR0913, PLR0917 - one for each option
     name: JobArgument,
+    run_id: str | None = typer.Option(
+        None, "--run", help="A run from `leader job runs`, or last.", metavar="RUN"
+    ),
+    follow: bool = typer.Option(
+        False, "--follow", "-f", help="Print the running run's output until it ends."
+    ),
     election: ElectionOption = None,
     as_json: bool = typer.Option(False, "--json", help="Print JSON."),
     socket: SocketOption = "",
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
-    """Print the last 8 KiB of the output of a job's last failed run, on any node.
+    """Print the output of a job's run, on any node. By default, that is the last 8 KiB of its last failure.
 
-    It needs [jobs] keep_output = true, and root, [api] group or the job's user. Control characters are
-    escaped. The run's time, node and exit code go to standard error.
+    It needs [jobs] keep_output = true, and root, [api] group or the job's user. --run and --follow also need
+    [jobs] log_output = true. Control characters are escaped. The run's result and notes on omitted output go
+    to standard error.
     """
-    output = fetch_job_output(make_client(socket, timeout), name, election)
-    if as_json:
-        print(json.dumps(asdict(output)))
-        return
-    if not output.is_last_failure:
-        print_note(f"a later run failed and left no output: see `leader jobs {name}`")
-    extent = f"the last {MAX_OUTPUT_BYTES // 1024} KiB of its output:" if output.truncated else "its output:"
-    empty = "it printed nothing, or its command redirects the output"
-    print_note(f"{describe_run(name, output.run)}; {extent if output.text else empty}")
-    if output.text:
-        print(output.text.removesuffix("\n"))
+    agent = make_client(socket, timeout)
+    if run_id is None and not follow:
+        show_last_failure(agent, name, election, as_json=as_json)
+    else:
+        show_run_output(agent, name, election, run_id, follow=follow, as_json=as_json)
 
 
 @job.command(short_help="Run a job's crontab line now.")

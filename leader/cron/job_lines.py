@@ -6,6 +6,7 @@ parsing that file again, so neither stale nor forged data in Redis can select a 
 
 import contextlib
 import os
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache
@@ -14,6 +15,7 @@ from pathlib import Path
 from leader.base.immutable import immutable
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.sanitize import printable
+from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
 from leader.cron.crontab_file import load_crontab, read_crontab
 from leader.cron.dialects import CronDialect
@@ -25,6 +27,8 @@ from leader.errors import Refused
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 from leader.model.schedule import UTC, TimeZone
+
+OUTPUT_REDIRECT = re.compile(r"[12&]?>[>|]?+(?P<file>[^&].*)")
 
 
 @immutable
@@ -44,6 +48,30 @@ def job_line_text(job: JobStatus, node: str) -> str:
             for local in read_job_lines(file, job):
                 return printable(local.line.entry.line.strip().replace("\t", " "))
     return ""
+
+
+def output_redirections(job: JobStatus) -> list[str] | None:
+    """Return the files and programs to which a job's lines send output, or None if no line is readable."""
+    scripts = []
+    for file in dict.fromkeys(line.file for line in job.lines):
+        with contextlib.suppress(Refused):
+            scripts += [local.line.script for local in read_job_lines(file, job) if local.line.script]
+    trees = (inner.tree for script in scripts for inner in script.all_scripts())
+    return (
+        list(dict.fromkeys(target for tree in trees for target in _output_targets(tree))) if scripts else None
+    )
+
+
+def _output_targets(commands: ShellCommandList) -> Iterator[str]:
+    for pipeline in commands.pipelines:
+        last = pipeline.parts[-1]
+        files = [found["file"] for found in map(OUTPUT_REDIRECT.fullmatch, last.redirects) if found]
+        yield from files
+        if not isinstance(last, SimpleShellCommand):
+            for body in last.lists:
+                yield from _output_targets(body)
+        elif pipeline.pipes and last.words and not files:
+            yield f"the program {last.words[0].text}"
 
 
 def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:

@@ -5,7 +5,7 @@ from collections.abc import Container
 from difflib import get_close_matches
 
 SUBCOMMANDS = {
-    "job": ("logs", "run", "stop", "catch-up", "disable", "enable", "clear"),
+    "job": ("runs", "logs", "run", "stop", "catch-up", "disable", "enable", "clear"),
     "config": ("check", "show", "init", "set", "unset", "test-alert"),
 }
 """The commands of each group. They are listed here because typer is slow to import."""

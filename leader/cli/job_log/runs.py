@@ -1,0 +1,96 @@
+"""`leader job runs`: the filters, and the listing with its notes."""
+
+import sys
+from contextlib import suppress
+from dataclasses import asdict, replace
+from datetime import date, datetime, time, timedelta
+
+from leader.api.job_control import UnknownJobError, fetch_job_status, fetch_runs
+from leader.api.queries import AgentClientBase
+from leader.base.clock import wall_ms
+from leader.base.durations import SECOND_MS, parse_duration_ms
+from leader.cli.job_run import print_note
+from leader.cli.output import show, show_json
+from leader.errors import UsageError
+from leader.model.inventory import CronGuardCommand
+from leader.model.run_log import MAX_LISTED_RUNS, RunListing
+from leader.tui.logged_runs import listing_notes, logged_run_table
+
+MAX_LIMIT = 500_000
+"""All that a log can hold."""
+
+
+def parse_period(since: str | None, day: str | None) -> dict[str, object]:
+    """Convert `--since` or `--on` to the filters of a query, or raise `UsageError`."""
+    if since is not None and day is not None:
+        raise UsageError("--since and --on exclude each other: use one of them")
+    if since is not None:
+        with suppress(ValueError):
+            return {"since_ms": max(0, wall_ms() - parse_duration_ms(since.strip()))}
+        hint = "a duration such as 2d or 90m, or a date such as 2026-12-22"
+        return {"since_ms": _local_day_ms("--since", since, hint)[0]}
+    if day is not None:
+        since_ms, until_ms = _local_day_ms("--on", day, "a date such as 2026-12-22")
+        return {"since_ms": since_ms, "until_ms": until_ms}
+    return {}
+
+
+def _local_day_ms(option: str, text: str, hint: str) -> tuple[int, int]:
+    """Return the start and the end of a local day, which need not have 24 hours."""
+    try:
+        start = datetime.combine(date.fromisoformat(text.strip()), time())
+        since_ms, until_ms = (int(at.timestamp()) * SECOND_MS for at in (start, start + timedelta(days=1)))
+    except (ValueError, OverflowError):
+        raise UsageError(f"{option} is {text!r}: use {hint}") from None
+    if since_ms > wall_ms():
+        raise UsageError(f"{option} is {text!r}, which is in the future")
+    return max(0, since_ms), max(0, until_ms)
+
+
+def parse_limit(text: str) -> int:
+    """Convert `--limit`, or raise `UsageError`."""
+    with suppress(ValueError):
+        if text.isdecimal():
+            return min(int(text), MAX_LIMIT) or MAX_LIMIT
+    raise UsageError(f"--limit is {text!r}: use a number of runs, or 0 for all")
+
+
+def show_runs(
+    agent: AgentClientBase, job: str, filters: dict[str, object], limit: int, *, as_json: bool
+) -> None:
+    """Print the newest runs of a job, or of all jobs. Notes on missing runs go to standard error."""
+    listing = _fetch_pages(agent, job, filters, limit)
+    if as_json:
+        show_json(asdict(listing))
+        return
+    notes = list(listing_notes(listing))
+    if not listing.runs:
+        print_note(_untracked_job_note(agent, job) or "; ".join(["no logged run matches", *notes]))
+        return
+    show(logged_run_table(listing, is_terminal=sys.stdout.isatty()))
+    sys.stdout.flush()
+    for note in notes:
+        print_note(note)
+    if listing.next_cursor:
+        print_note("older runs are not shown: raise --limit, or use --limit 0 for all")
+
+
+def _fetch_pages(agent: AgentClientBase, job: str, filters: dict[str, object], limit: int) -> RunListing:
+    page = fetch_runs(agent, job, **filters, limit=min(limit, MAX_LISTED_RUNS))
+    runs = list(page.runs)
+    while page.runs and page.next_cursor and len(runs) < limit:
+        size = min(limit - len(runs), MAX_LISTED_RUNS)
+        page = fetch_runs(agent, job, **filters, limit=size, cursor=page.next_cursor)
+        runs += page.runs
+    # A page's gaps and trims include those of the pages before it.
+    return replace(page, runs=tuple(runs))
+
+
+def _untracked_job_note(agent: AgentClientBase, job: str) -> str:
+    with suppress(UnknownJobError):
+        jobs = fetch_job_status(agent, job).jobs if job else ()
+        if {line.guard for status in jobs for line in status.lines} == {CronGuardCommand.IS_LEADER}:
+            return (
+                f"{job} is guarded by is-leader, so its runs are not recorded: use leader once or leader-once"
+            )
+    return ""
