@@ -71,6 +71,7 @@ PROCESS = [
     "e2e/test_is_leader_faults.py",
     "e2e/test_is_leader_shell.py",
     "e2e/test_once.py",
+    "e2e/test_output_upload.py",
     "e2e/test_run.py",
     "e2e/test_service_requests.py",
     "integration/test_lease_files.py",

@@ -54,6 +54,7 @@ Headers = dict[str, str]
 """Response headers, with lower-case names."""
 
 OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
+SERVER_ERROR = 500
 DEFAULT_AGENT_WAIT_MS = 20_000
 """Default limit on waiting for an unreachable agent: two leases of the default duration."""
 

@@ -5,7 +5,7 @@
 
 import os
 
-from leader.api.claims import Headers, JobInvocation, RequestFields, exchange, read_head
+from leader.api.claims import SERVER_ERROR, Headers, JobInvocation, RequestFields, exchange, read_head
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.api.run_reporting import (
     JobRunLivenessConnection,
@@ -25,6 +25,7 @@ from leader.model.stop_causes import STOPPED_EXIT_CODE, StopCause, cause_of
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from leader.jobs.lease import JobLeadershipClient
+    from leader.jobs.output_log import RunOutputLog
     from leader.jobs.output_relay import JobOutputRelay
 
 UNDECIDED = 75
@@ -40,7 +41,6 @@ KILL_GRACE_NS = 10_000_000_000
 REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
 SURVIVOR_POLL_NS = 1_000_000_000
-SERVER_ERROR = 500
 
 
 class JobRunOptions:
@@ -48,6 +48,8 @@ class JobRunOptions:
 
     program: str
     """The prefix of messages."""
+    stdout_may_be_data: bool
+    """Whether the line can redirect the guard itself, as in `leader once dump -- pg_dump | gzip`."""
     max_run_ms: int
     retry_delays_ms: list[int]
     alert_after: int
@@ -84,6 +86,7 @@ class ClaimedJobRun:
         self._ignored_signals = ignored_signals()
         self._term = int(response["leader-term"])
         self._keeps_output = "leader-keep-output" in response
+        self._log = open_log(call, self._term, options) if "leader-log-output" in response else None
         node, cluster = response["leader-node"], response["leader-cluster"]
         self._environment = job_environment(call.path, call.election, self._term, node, cluster)
         self._environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
@@ -102,10 +105,18 @@ class ClaimedJobRun:
             OSError: the system is out of processes or file descriptors.
         """
         try:
+            return self._run_and_report()
+        finally:
+            if self._log:
+                self._log.close()
+
+    def _run_and_report(self) -> int:
+        try:
             attempt = self._run_attempts()
             if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
                 self._wait_for_survivors(attempt.runner)
-        except OSError:
+        except OSError as error:
+            self._log_message(f"operating system error: {error}")
             # Without a report, the agent would record the run as interrupted, and it could be rerun.
             self._report_stop(StopCause.SYSTEM_ERROR)
             raise
@@ -129,7 +140,11 @@ class ClaimedJobRun:
         limits = create_policy(self._call, self._term, self._options)
         if limits is None:
             return None
-        relay = start_relay() if self._keeps_output else None
+        relay = None
+        if self._log:
+            relay = self._log.start_attempt()
+        elif self._keeps_output:
+            relay = start_relay()
         runner = ForegroundJobRunner(self._options.program, self._ignored_signals, *limits, self._connection)
         if relay is None:
             result = runner.run(self._command, self._environment, signals)
@@ -165,6 +180,8 @@ class ClaimedJobRun:
             messages.append(f"{self._call.job} is not retried: {attempt.retry_denial_reason}")
         for message in messages:
             self._print(message)
+        if self._log:
+            self._log.end()  # the rest is uploaded while the result is reported
         is_cancelled = (
             self._call.is_manual and attempt.got_ctrl_c and attempt.exit_code and not attempt.stop_reason
         )
@@ -203,6 +220,21 @@ class ClaimedJobRun:
 
     def _print(self, message: str) -> None:
         print_error(self._options.program, message)
+        self._log_message(message)
+
+    def _log_message(self, message: str) -> None:
+        if self._log:
+            self._log.add_message(message)
+
+
+def open_log(call: JobInvocation, term: int, options: JobRunOptions) -> "RunOutputLog | None":
+    """Prepare to log the run's output, or return None if the code for that cannot be loaded."""
+    try:
+        from leader.jobs.output_log import RunOutputLog  # noqa: PLC0415 - only log_output needs it
+
+        return RunOutputLog(call, term, options.program, stdout_may_be_data=options.stdout_may_be_data)
+    except (OSError, ImportError):  # an upgrade may be replacing the files
+        return None
 
 
 def start_relay() -> "JobOutputRelay | None":

@@ -69,6 +69,7 @@ class OnceCommandOptions(JobRunOptions):
             UsageError: an option is invalid or conflicts with another.
         """
         self.program = program
+        self.stdout_may_be_data = program == PROGRAM
         self.gap_ms, self.wait_ms = parse_gap_and_wait(args)
         self.max_run_ms = MAX_RUN.from_options(args.values)
         self.retry_delays_ms = retry_delays_ms(args.values)
@@ -88,6 +89,7 @@ class OnceCommandOptions(JobRunOptions):
             "overlap": "skip" if OVERLAP.from_options(args.values) else "allow",
             "rerun_interrupted": "--rerun-interrupted" in args.values,
             "no_catch_up": not self.catch_up_ms,
+            "sends_output": True,
         }
         if self.is_forced:
             self.claim_options["force"] = True

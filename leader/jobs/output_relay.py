@@ -1,7 +1,7 @@
 """A process that forwards a job's output and keeps its tail.
 
-The relay never contacts the agent, so only the reader of the output can block a job. It is no descendant of
-the job's supervisor and lives until end of file, so background processes get no SIGPIPE.
+Only the reader of the output can block a job: the upload to the agent's log has its own thread. The relay is
+no descendant of the job's supervisor and lives until end of file, so background processes get no SIGPIPE.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -18,6 +18,10 @@ from time import sleep
 from leader.errors import suppress
 from leader.model.gap import MAX_OUTPUT_BYTES
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from leader.jobs.output_upload import OutputBuffer, OutputUpload
+
 TAIL_BYTES = MAX_OUTPUT_BYTES + 1
 """The extra byte shows that the output was truncated."""
 PIPE_BYTES = 2**20
@@ -32,8 +36,12 @@ OutputFilter = Callable[[bytes], bytes]
 class JobOutputRelay:
     """A handle on the helper process that forwards a job's stdout and stderr and keeps their last bytes."""
 
-    def __init__(self, terminal_filter: OutputFilter | None = None) -> None:
+    def __init__(
+        self, terminal_filter: OutputFilter | None = None, upload: "OutputUpload | None" = None
+    ) -> None:
         """Start the relay; `terminal_filter` converts the output that goes to a terminal.
+
+        An `upload` moves to the relay's process, and is closed in this one.
 
         Raises:
             OSError: the system is out of processes or file descriptors.
@@ -54,11 +62,24 @@ class JobOutputRelay:
                 _ForwardedOutputPipe(reading, destination, terminal_filter)
                 for (reading, _), destination in zip(pipes, destinations, strict=True)
             ]
-            _run_detached(lambda: _relay(streams, request, response))
+            _run_detached(lambda: _relay(streams, request, response, upload))
             own_ends.clear()
         finally:
             for descriptor in relay_ends + own_ends:
                 os.close(descriptor)
+            if upload:
+                upload.close()
+
+    def mark_as_cron_output(self) -> None:
+        """Show the guards of a crontab line that this relay's pipes replace cron's single destination.
+
+        Under `leader job run NAME | less`, the line gets two pipes, so `leader once` would take its standard
+        output for data and not log it. The mark is the pipes' sticky bit, which has no other effect.
+        A variable would change the job's environment, and `sudo` would drop it.
+        """
+        for descriptor in self._inputs:
+            with suppress(OSError):
+                os.fchmod(descriptor, os.fstat(descriptor).st_mode | stat.S_ISVTX)
 
     def __enter__(self) -> None:
         """Send this process's stdout and stderr through the relay process."""
@@ -82,6 +103,28 @@ class JobOutputRelay:
                 self.write_errno, self.tail = response[0], response[1:]
 
 
+def is_marked_as_cron_output(descriptor: int) -> bool:
+    """Return whether a stream has the mark of `JobOutputRelay.mark_as_cron_output`."""
+    return bool(os.fstat(descriptor).st_mode & stat.S_ISVTX)
+
+
+def upload_without_relay(upload: "OutputUpload") -> None:
+    """Move an upload that logs no stream to a background process.
+
+    Raises:
+        OSError: the system is out of processes.
+    """
+
+    def run() -> None:
+        _close_all_except({sock.fileno() for sock in upload.sockets})
+        upload.run()
+
+    try:
+        _run_detached(run)
+    finally:
+        upload.close()
+
+
 class _ForwardedOutputPipe:
     """A pipe that carries a job's stdout or stderr, paired with the file descriptor to copy it to."""
 
@@ -95,10 +138,13 @@ class _ForwardedOutputPipe:
         self._can_splice = sys.platform == "linux" and stat.S_ISFIFO(os.fstat(destination).st_mode)
         self._total_bytes = 0
 
-    def forward(self, tail: bytearray) -> int:
-        """Forward the data in the pipe, keep its last bytes in `tail`, and return the number of bytes."""
+    def forward(self, tail: bytearray, log: "OutputBuffer | None") -> int:
+        """Forward the data in the pipe, add it to `tail` and `log`, and return the number of bytes."""
         size = int.from_bytes(fcntl.ioctl(self.source, termios.FIONREAD, bytes(4)), sys.byteorder)
-        data = os.read(self.source, size - self._splice(size - TAIL_BYTES))
+        spliced = self._splice(log.skippable_bytes(size) if log else size - TAIL_BYTES)
+        data = os.read(self.source, size - spliced)
+        if log:
+            log.append(data, spliced)
         tail += data[-TAIL_BYTES:]
         del tail[:-TAIL_BYTES]
         if self._total_bytes < PIPE_BYTES <= self._total_bytes + size:
@@ -133,27 +179,41 @@ class _ForwardedOutputPipe:
                 fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
 
 
-def _relay(streams: list[_ForwardedOutputPipe], request: int, response: int) -> None:
+def _relay(
+    streams: list[_ForwardedOutputPipe], request: int, response: int, upload: "OutputUpload | None"
+) -> None:
     """Forward a job's output streams until they are all closed.
 
     The process that runs the job writes to the `request` pipe when the job ends. The reply on the
     `response` pipe holds the number of any write error, followed by the last bytes of the output.
     """
     ends = {end for stream in streams for end in (stream.source, stream.destination)}
-    _close_all_except({request, response, *ends})
+    sockets = [sock.fileno() for sock in upload.sockets] if upload else []
+    _close_all_except({request, response, *ends, *sockets})
+    logs = {}
+    if upload:
+        logs = dict.fromkeys(upload.streams, upload.buffer)
+        upload.start()
     tail, requests = bytearray(), [request]
     while watched := [stream.source for stream in streams if stream.is_open] + requests:
         ready = _poll(watched, select.POLLIN)
         if request in ready:
             ready = _poll(watched, select.POLLIN, 0)  # includes everything written before the request
-        size = sum(stream.forward(tail) for stream in streams if stream.source in ready)
+        size = sum(
+            stream.forward(tail, logs.get(stream.destination)) for stream in streams if stream.source in ready
+        )
         if request in ready:
+            if upload:
+                logs.clear()  # the later output of background processes is not part of the run
+                upload.is_drained = True
             with suppress(BrokenPipeError):
                 _write_all(response, bytes([max(stream.write_errno for stream in streams)]) + tail)
             os.close(response)
             requests = []
         elif 0 < size < BATCH_BYTES:
             sleep(BATCH_DELAY_S)
+    if upload:
+        upload.join()
 
 
 def _run_detached(function: Callable[[], None]) -> None:

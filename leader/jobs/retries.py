@@ -85,10 +85,13 @@ class RetriedJobRun(ClaimedJobRun):
 
         The agent is polled during the delay, so that a cancelled retry delays neither the alert nor a drain.
         """
+        outcome = "exceeded its time limit" if failed.stop_reason else f"exited with {failed.exit_code}"
+        note = f"attempt {number - 1} {outcome}; retrying in {format_duration(delay_ms)}"
         # Under cron, the note would cause a mail about a job that may yet succeed.
         if os.isatty(2) or self._call.is_manual:
-            outcome = "exceeded its time limit" if failed.stop_reason else f"exited with {failed.exit_code}"
-            self._print(f"attempt {number - 1} {outcome}; retrying in {format_duration(delay_ms)}")
+            self._print(note)
+        else:
+            self._log_message(note)
         due_ns, wake_ns = now_ns() + delay_ms * MILLISECOND_NS, 0
         while not wait_for_termination(failed, signals, wake_ns):
             is_due = now_ns() >= due_ns

@@ -36,6 +36,7 @@ def run_line(local: LocalJobCrontabLine, option: str = "--manual", context: JobC
     decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
     try:
         relay = JobOutputRelay(lambda data: escape_output(decoder.decode(data).encode()).encode())
+        relay.mark_as_cron_output()
         with relay:
             process = context.start([context.environment["SHELL"], *options, "-c", command])
             with _forward_signals(process.pid):

@@ -28,7 +28,7 @@ from leader.cron import daemon, host, isolation
 from leader.cron.dialects import DEBIAN
 from leader.cron.execution import job_context, late_run, mail, pam
 from leader.election import lease_files, store
-from leader.jobs import claimed_run, foreground, output_relay, signal_pipe, start, supervisor
+from leader.jobs import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
 from leader.model.inventory import CrontabScanSettings
 from leader.model.node_cron import CronDaemonObservation
 from leader.reconfigure import local_agent
@@ -185,21 +185,53 @@ def _create_runner(program, ignored_signals, policy, lease, connection=None):
     return supervision.LeasedRunner(program, ignored_signals, policy, lease, connection)
 
 
+class _RelayedOutput(io.StringIO):
+    def __init__(self, upload) -> None:
+        super().__init__()
+        self._upload = upload
+
+    def write(self, text: str) -> int:
+        if self._upload and not self._upload.is_drained:
+            self._upload.buffer.append(text.encode())
+        return super().write(text)
+
+
 class _OutputRelay:
+    """Collects a job's output. The real upload runs in a child of the guard."""
+
     write_errno, tail = 0, None
 
-    def __init__(self, _terminal_filter=None) -> None:
-        self._process = current_process()
+    def __init__(self, _terminal_filter=None, upload=None) -> None:
+        self._process, self._upload = current_process(), upload
+        if upload:
+            uploader = self._process.spawn(self._run_upload)
+            for sock in upload.sockets:
+                self._process.sockets.remove(sock)
+                uploader.sockets.add(sock)
+
+    def _run_upload(self) -> None:
+        current_process().start_thread(self._drain_after_guard)
+        self._upload.run()
+
+    def _drain_after_guard(self) -> None:
+        """A guard that is killed never leaves its `with` block."""
+        self._process.wait()
+        self._upload.is_drained = True
+
+    def mark_as_cron_output(self) -> None:
+        pass
 
     def __enter__(self) -> None:
         self._streams = self._process.stdout, self._process.stderr
-        self._process.stdout = self._process.stderr = io.StringIO()
+        self._process.stdout = self._process.stderr = _RelayedOutput(self._upload)
 
     def __exit__(self, *_) -> None:
         output = self._process.stdout.getvalue()
         self._process.stdout, self._process.stderr = self._streams
         self._process.stdout.write(output)
         self.tail = output.encode()
+        if self._upload:
+            self._upload.is_drained = True
 
     def wait_drained(self) -> None:
         pass
@@ -208,6 +240,7 @@ class _OutputRelay:
 replace(foreground, "ForegroundJobRunner", _create_runner)
 replace(signal_pipe, "SignalPipe", supervision.SignalPipe)
 replace(output_relay, "JobOutputRelay", _OutputRelay)
+replaces(output_log, "select_streams")(lambda **_: ({1, 2}, ""))  # the virtual shell has no redirections
 replaces(start, "exec_or_report")(lambda _program, argv, added: shell.start(argv, added).wait())
 
 

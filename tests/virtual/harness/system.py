@@ -23,6 +23,7 @@ from rich.status import Status
 
 from leader import fastpath
 from leader.api import claims
+from leader.jobs import output_log
 from tests.virtual.harness.network import VirtualSocket
 from tests.virtual.harness.patches import replace, replaces
 from tests.virtual.harness.process import block_on, current_process, sleep
@@ -52,6 +53,7 @@ def _random_bytes(size: int) -> bytes:
 replace(socket, "socket", VirtualSocket)
 replace(fastpath, "_socket", socket)
 replace(claims, "_socket", socket)
+replace(output_log, "_socket", socket)
 
 # Environment and output.
 
