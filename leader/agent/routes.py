@@ -179,7 +179,12 @@ def _leader_term(agent: Agent, election: str) -> int | None:
 
 def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
     async def start_manual_run(request: JobClaimRequest, *, force: bool) -> RunRecord:
-        return await agent.job_service.start_manual_run(request, force=force)
+        try:
+            return await agent.job_service.start_manual_run(request, force=force)
+        except Refused as error:
+            if force or leadership(agent.driver.electors[request.election], clock.now_ns()).holder:
+                raise
+            raise Refused(f"{error}; to run it here anyway, add --force") from None
 
     def store_output(run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
         agent.job_service.store_output(run, data, peer, truncated=truncated)

@@ -81,11 +81,15 @@ def logs(
 
 
 @job.command(short_help="Run a job's crontab line now.")
-def run(
+def run(  # noqa: PLR0913 - one parameter for each option
     name: JobArgument,
+    *,
     election: ElectionOption = None,
     line: str = typer.Option(
         "", "--line", help="The line to run, if the job has several or shares one.", metavar="LOCATION"
+    ),
+    ssh: str | None = typer.Option(
+        None, "--ssh", help="Run it on the leader over SSH; {} is the leader's name.", metavar="USER@{}"
     ),
     force: bool = typer.Option(
         False, "--force", help="Run it here without a leader or a majority; another node may run it too."
@@ -98,8 +102,10 @@ def run(
     Use this command on the leader, as root or as the job's user. It works even if the job is disabled. The
     run is recorded as manual and does not replace a scheduled run. The command exits with the job's exit
     code, or with 75 if the job did not start, for example because its previous run is still active.
+
+    On any other node, add --ssh. If ssh fails, the exit code is 255, and the job may have started.
     """
-    raise typer.Exit(run_job(make_client(socket, timeout), name, election, line, force=force))
+    raise typer.Exit(run_job(make_client(socket, timeout), name, election, line, force=force, ssh=ssh))
 
 
 @job.command(short_help="End a job's running run.")

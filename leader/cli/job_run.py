@@ -7,14 +7,21 @@ import sys
 from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
 from leader.base.clock import utc_iso
-from leader.base.sanitize import printable
+from leader.base.sanitize import name_argument, printable
 from leader.base.setting_commands import add_job_user_command
+from leader.base.snapshot import LeadershipStatus
 from leader.cron.execution.manual_run import run_line
+from leader.cron.execution.ssh_run import (
+    SSH_FAILED,
+    check_destination_template,
+    leader_destination,
+    run_over_ssh,
+)
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
-from leader.jobs.once import FORCE_WARNING
+from leader.jobs.once import force_warning
 from leader.model.inventory import CronGuardCommand
 from leader.model.job_status import JobRunSummary, JobStatus, JobStatusReport
 from leader.model.runs import RunState
@@ -27,25 +34,37 @@ RESULT_VERBS: dict[str, str] = {
 }
 
 
-def run_job(agent: Client, name: str, election: str | None, location: str, *, force: bool) -> int:
+def run_job(
+    agent: Client, name: str, election: str | None, location: str, *, force: bool, ssh: str | None = None
+) -> int:
     """Run a job's crontab line now and return the exit code. `location` selects one of several lines.
 
     With `force`, the line runs even if this node does not lead.
+    With `ssh`, a follower repeats the command at that destination, where `{}` stands for the leader.
 
     Raises:
         LeaderError: the job is unknown or ambiguous, or this user cannot run it on this node.
     """
+    if ssh is not None:
+        if force:
+            raise UsageError("--ssh runs the job on the leader, and --force runs it here: give one of them")
+        check_destination_template(ssh)
     report = fetch_job_status(agent, name)
     job = _select_job(report.jobs, name, election)
     options = [f"--{key}={value}" for key, value in (("election", election), ("line", location)) if value]
-    command = shlex.join(["leader", "job", "run", name, *options])
-    if not force and (refusal := _cluster_refusal(agent, report, job, command)):
-        raise Refused(f"{refusal}; to run it here anyway, add --force")
+    arguments = [*options, "--", name] if name.startswith("-") else [name, *options]
+    command = ["leader", "job", "run", *arguments]
+    if not force:
+        leadership = agent.leadership(job.election)
+        if refusal := _cluster_refusal(report, leadership, command, has_ssh=bool(ssh)):
+            raise Refused(refusal)
+        if ssh and not leadership.leader:
+            return _run_on_leader(job, leadership.holder, ssh, command)
     local = _select_line(_runnable_lines(job, report.node, agent.socket_path), location)
     if local.line.stray_percents or local.line.character_fixes:
         raise Refused(f"cron does not run {local.guard.location} as it is meant: see `leader doctor`")
     if force:
-        print_note(f"warning: {FORCE_WARNING}")
+        print_note(f"warning: {force_warning(job.running)}")
     print_note(f"running {local.guard.location} as {local.guard.user}")
     return _report_result(agent, job, run_line(local, "--force" if force else "--manual"))
 
@@ -69,7 +88,7 @@ def _select_job(jobs: tuple[JobStatus, ...], name: str, election: str | None) ->
     if not scheduled:
         raise Refused(
             f"{name} is in no crontab that the agents can read: "
-            f"run `leader once --manual {name} -- COMMAND` on the leader, or with --force on any node"
+            f"run `leader once --manual {name} -- COMMAND` on the leader"
         )
     selected = [job for job in scheduled if election in (None, job.election)]
     if len(selected) != 1:
@@ -82,17 +101,39 @@ def _select_job(jobs: tuple[JobStatus, ...], name: str, election: str | None) ->
     return selected[0]
 
 
-def _cluster_refusal(agent: Client, report: JobStatusReport, job: JobStatus, command: str) -> str:
-    """Return why the state of the cluster forbids a manual run on this node, or "" if it allows one."""
+def _cluster_refusal(
+    report: JobStatusReport, leadership: LeadershipStatus, command: list[str], *, has_ssh: bool
+) -> str:
+    """Return why the state of the cluster forbids this manual run, or "" if it allows it."""
+    if not (leadership.leader or leadership.holder):
+        remedy = "replace --ssh with --force" if has_ssh else "add --force"
+        return (
+            f"this node sees no leader for {leadership.election}, so no job can start: "
+            f"see `leader status`; to run it here anyway, {remedy}"
+        )
     if report.outdated_nodes:
         nodes = ", ".join(report.outdated_nodes)
         return f"the older version of leader on {nodes} cannot see a manual run: upgrade it"
-    leadership = agent.leadership(job.election)
-    if leadership.leader:
+    if leadership.leader or has_ssh:
         return ""
-    if leadership.holder:
-        return f"{leadership.holder} leads {job.election}, so run this there: {command}"
-    return f"this node sees no leader for {job.election}, so no job can start: see `leader status`"
+    return (
+        f"{leadership.holder} leads {leadership.election}, so add --ssh USER@{{}}, "
+        f"or run this there: {shlex.join(command)}"
+    )
+
+
+def _run_on_leader(job: JobStatus, leader: str, template: str, command: list[str]) -> int:
+    """Run `command` on the leader over SSH, and return its exit code. `template` is the value of `--ssh`."""
+    destination = leader_destination(template, leader)
+    users = sorted({line.user for line in job.lines if line.may_claim and leader in line.nodes})
+    print_note(f"connecting to {destination}, because {leader} leads")
+    code = run_over_ssh(destination, command, users)
+    if code == SSH_FAILED:
+        print_note(
+            f"ssh to {destination} failed or was interrupted, or {job.job} itself exited with {code}: "
+            f"the job may have started, so check `leader jobs {name_argument(job.job)}` before repeating it"
+        )
+    return code
 
 
 def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCrontabLine]:

@@ -94,7 +94,7 @@ def check_forced_runs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.calling:
         if any(call.name == "once" and "--force" in call.parsed.values for _, call in line.calls):
             summary, impact = "--force switches the guard off", "so the job runs on every node"
-            remedy = "remove it, and use leader job run JOB --force by hand"
+            remedy = "remove it, and use leader job run JOB for a manual run"
             yield CrontabProblem(CRITICAL, "crontab-forced", line.entry.number, summary, impact, remedy)
 
 

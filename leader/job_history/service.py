@@ -224,12 +224,9 @@ class JobManagementService:
         """
         if force:
             return await self._start_forced_run(request)
-        try:
-            await self._records.sync_before_change()
-            self._require_current_nodes("cannot see a manual run")
-            run = self._jobs.start_manual_run(request)
-        except Refused as error:
-            raise Refused(f"{error}; to run it here anyway, add --force") from None
+        await self._records.sync_before_change()
+        self._require_current_nodes("cannot see a manual run")
+        run = self._jobs.start_manual_run(request)
         self.history.write_due()
         await self._records.wait_replicated(WRITE_TIMEOUT_S)
         return run

@@ -17,10 +17,11 @@ from leader.api.claims import (
     claim_tick,
     is_claim_granted,
 )
-from leader.base.clock import now_ns
+from leader.base.clock import now_ns, utc_iso
 from leader.base.durations import format_duration
 from leader.base.paths import client_socket
-from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, UsageError
+from leader.base.sanitize import name_argument, printable
+from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, UsageError, suppress
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.claimed_run import UNDECIDED, ClaimedJobRun, JobRunOptions
 from leader.jobs.options import (
@@ -45,9 +46,14 @@ from leader.jobs.start import (
 )
 from leader.model.gap import max_wait_ms
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from leader.model.job_status import JobRunSummary
+
 PROGRAM = "leader once"
 REQUEST_TIMEOUT_NS = 1_000_000_000
-FORCE_WARNING = "--force does not ask the cluster, so another node may be running this job too"
 MAX_TIME_DIGITS = 15
 WITH_VALUE = (
     *("--election", "--wait", "--skipped-exit", "--socket", "--late", "-c"),
@@ -132,7 +138,7 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     election = args.values.get("--election", "default")
     call = JobInvocation(path, job_argument(args), election, manual=options.is_manual)
     if os.isatty(2) and options.is_forced:
-        print_error(program, f"warning: {FORCE_WARNING}")
+        print_error(program, f"warning: {force_warning(fetch_running_copies(call))}")
     if "--late" in args.values:
         call.mark_late(parse_late_tick(args))
     if os.isatty(2) and not call.is_manual:
@@ -142,7 +148,7 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     try:
         is_granted = is_claim_granted(response)
     except Undecided as error:
-        raise Undecided(f"{error}; to run it here anyway: leader job run {call.job} --force") from None
+        raise Undecided(f"{error}; {manual_run_advice(call)}") from None
     if is_granted:
         return run_class(call, response, args.command, options).run()
     # Exit code 0 would tell a caller that retries, such as systemd, that the job has now succeeded.
@@ -167,6 +173,35 @@ def load_run_class(options: OnceCommandOptions) -> type[ClaimedJobRun]:
 
         return RetriedJobRun
     return ClaimedJobRun
+
+
+def force_warning(running: "Iterable[JobRunSummary]") -> str:
+    """Return the warning about a forced run, which names the job's runs that are known to be running."""
+    if copies := " and ".join(f"on {run.node} (started {utc_iso(run.started_ms)})" for run in running):
+        return printable(f"--force does not ask the cluster, and this job was last seen running {copies}")
+    return "--force does not ask the cluster, so another node may be running this job too"
+
+
+def fetch_running_copies(call: JobInvocation) -> "list[JobRunSummary]":
+    """Fetch the job's running runs on all nodes, or none if the agent cannot tell."""
+    from leader.api.client import Client  # noqa: PLC0415 - too slow to load for every job
+    from leader.api.job_control import fetch_job_status  # noqa: PLC0415 - likewise
+
+    try:
+        jobs = fetch_job_status(Client(call.path), call.job).jobs
+    except LeaderError:
+        return []
+    return [run for job in jobs if job.election == call.election for run in job.running]
+
+
+def manual_run_advice(call: JobInvocation) -> str:
+    """Say how to start a job whose claim was not decided. Advise `--force` only if no leader is seen."""
+    name = name_argument(call.job)
+    with suppress(LeadershipUnknownError):
+        status, headers, _ = request_leadership(call.path, call.election, now_ns() + REQUEST_TIMEOUT_NS)
+        if status == NOT_LEADING and not headers.get("leader-holder"):
+            return f"to run it here anyway: leader job run --force {name}"
+    return f"to run it on the leader: leader job run --ssh USER@{{}} {name}"
 
 
 def skip_reason(job: str, response: Headers, options: OnceCommandOptions) -> str:

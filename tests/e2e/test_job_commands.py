@@ -96,6 +96,8 @@ def test_manual_run_respects_overlap_and_stops_on_sigterm(leader: Node, tmp_path
     second = leader.run("job", "run", "slow")
     assert (second.code, f"it is running on {leader}" in second.stderr) == (75, True)
     assert "still active" in on_terminal(leader, "once", "slow", "--overlap", "skip", "--", "false")
+    forced = on_terminal(leader, "once", "slow", "--force", "--overlap", "skip", "--", "false")
+    assert f"last seen running on {leader}" in forced
     os.kill(first.pid, signal.SIGTERM)
     assert first.wait(30) == 143
     until(lambda: not status_of(leader, "slow")["running"], "the job ends")

@@ -8,9 +8,10 @@ from itertools import pairwise
 from pathlib import Path
 
 from leader.api.client import Client
+from leader.api.job_control import fetch_job_status
 from leader.base.clock import wall_ms
 from leader.errors import AgentUnreachable
-from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, readme_script
+from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, readme_script, token_of
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
@@ -50,6 +51,32 @@ def ssh_machines(package: Path, count: int) -> Iterator[list[Machine]]:
             machine.do("rm -f /etc/crontab /var/spool/cron/crontabs/*")
         enable_ssh(machines)
         yield machines
+
+
+@contextmanager
+def leader_and_follower(
+    package: Path, users: Sequence[str], crontab: str
+) -> Iterator[tuple[Machine, Machine]]:
+    """Set up a cluster with TLS, in which only web1 can lead, and these new users may run jobs."""
+    with ssh_machines(package, 2) as (leader, follower):
+        for node in (leader, follower):
+            for user in users:
+                node.do(f"useradd --create-home --password '*' {user}")
+            node.write("/etc/cron.d/jobs", crontab)
+        leader.do(f"leader setup {ADDRESSES[0]} && leader config set jobs.users {' '.join(users)}")
+        join(follower, token_of(leader))
+        follower.do("leader config set elections.default.priority 0")
+        leader.do("leader wait --timeout 50s")
+        until(
+            lambda: "web1" in fetch_job_status(client_of(follower)).jobs[0].lines[0].nodes,
+            "web2 knows the lines of web1",
+        )
+        yield leader, follower
+
+
+def client_of(machine: Machine, timeout_s: float = 30) -> Client:
+    """Return a client for the machine's agent."""
+    return Client(f"/proc/{machine.first}/root/run/leader/leader.sock", timeout_s)
 
 
 def type_on(node: Machine, block: str) -> str:
@@ -99,7 +126,7 @@ def minutely_job(
 @contextmanager
 def single_leader(machines: Sequence[Machine]) -> Iterator[None]:
     """Ask all agents in turn, and check that none leads again after a later term has been seen."""
-    clients = [Client(f"/proc/{machine.first}/root/run/leader/leader.sock", 0.2) for machine in machines]
+    clients = [client_of(machine, 0.2) for machine in machines]
     stopped = threading.Event()
 
     def poll() -> list[tuple[int, str]]:

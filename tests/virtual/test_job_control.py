@@ -91,7 +91,7 @@ def test_manual_and_scheduled_runs_do_not_suppress_each_other(cluster):
     leader.run("leader once sync -- sync")
     status = job_status(follower, "sync")
     assert ([run["manual"] for run in status["runs"]], status["failure"]) == ([True, False, True], None)
-    assert f"{leader} leads default, so run this there" in follower.run("leader job run sync").output
+    assert f"{leader} leads default, so add --ssh" in follower.run("leader job run sync").output
     assert "does not lead" in follower.run("leader once --manual sync -- sync").output
     assert len(sync.starts) == 3
 

@@ -83,13 +83,42 @@ def test_short_gap_variable_makes_the_next_call_a_new_run(cluster):
         assert len(cluster.job("sync").starts) == starts
 
 
+def test_refusals_do_not_advise_force_while_a_leader_exists(cluster):
+    """The last command is a scheduled call, whose message cron would mail."""
+    cluster.start("@yearly root leader once urgent -- urgent\n", ONE_NODE)
+    observer = cluster.add_machine("observer", replace(cluster.settings, elections={"default": 0}))
+    cluster.leader().output_of("leader once unlisted -- true")
+    cluster.wait(seconds=5)
+    for command, advice in {
+        "job run urgent": "--ssh USER@{}",
+        "job run unlisted": "on the leader",
+        "once --manual urgent -- true": "on the leader",
+        "once urgent --wait 0s -- true": "--ssh USER@{}",
+    }.items():
+        output = observer.run(f"leader {command}").output
+        assert (advice in output, "--force" in output) == (True, False), output
+
+
+def test_force_warning_names_the_running_copy_after_the_majority_is_lost(cluster):
+    """The other node's run continues, and cannot report any more."""
+    cluster.start("@yearly root leader once long -- long\n", TWO_NODES)
+    leader, cluster.job("long").duration_s = cluster.leader(), 600
+    (follower,) = cluster.followers()
+    leader.begin("leader job run long")
+    cluster.wait(seconds=10)
+    for server in cluster.servers:
+        server.kill()
+    cluster.wait(seconds=60)
+    cluster.job("long").duration_s = 1
+    assert f"running on {leader} (started " in follower.output_of("leader job run long --force")
+
+
 def test_forced_run_works_without_a_majority_and_is_recorded_later(cluster):
-    """Each refusal names --force, and a run on this node can still be stopped."""
+    """Each refusal then names --force, and a run on this node can still be stopped."""
     cluster.start("@yearly root leader once urgent -- urgent\n", ONE_NODE)
     node, cluster.job("long").duration_s = cluster.leader(), 600
     observer = cluster.add_machine("observer", replace(cluster.settings, elections={"default": 0}))
     cluster.wait(seconds=5)
-    assert "--force" in observer.run("leader job run urgent").output
     for server in cluster.servers:
         server.kill()
     cluster.wait(seconds=10)

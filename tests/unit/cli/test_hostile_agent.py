@@ -14,7 +14,7 @@ import pytest
 from leader.api.guard import guard_error, parse_greeting
 from leader.api.transport import parse_json_object
 from leader.base.sanitize import CONTROL_CODES
-from leader.model.job_status import JobRunSummary
+from leader.model.job_status import JobCrontabLineView, JobRunSummary
 from tests.support.agents import short_directory
 from tests.support.fake_server import fake_unix_server
 from tests.support.polling import WAIT_TIMEOUT_S
@@ -54,7 +54,7 @@ def output_of(path: Path, command: str, status: int, document: object) -> bytes:
     with fake_unix_server(path, respond):
         done = subprocess.run(
             [sys.executable, "-Xutf8", "-m", "leader", *command.split()],
-            env={"LEADER_SOCKET": str(path)},
+            env={"LEADER_SOCKET": str(path), "PATH": str(path.parent)},
             capture_output=True,
             timeout=WAIT_TIMEOUT_S,
             check=False,
@@ -106,3 +106,35 @@ def test_guard_greeting_gives_no_control_character() -> None:
     event = json.dumps({"cluster": ATTACK, "node": ATTACK, "lease_ms": 1000})
     greeting, _ = parse_greeting(f"HTTP/1.0 200 OK\r\n\r\n{event}\n".encode())
     assert f"{greeting.cluster}{greeting.node}{guard_error('s', ValueError(ATTACK))}".isprintable()
+
+
+def ssh_arguments(path: Path, holder: object, user: str = "app") -> tuple[list[str], str]:
+    """Run `job run --ssh` with a fake ssh; return that program's arguments, and the command's output."""
+    ssh, arguments = path.with_name("ssh"), path.with_name("arguments")
+    ssh.write_text(f'#!/bin/sh\nprintf "%s\\n" "$@" >> {arguments}\n')
+    ssh.chmod(0o755)
+    arguments.touch()
+    line = JobCrontabLineView(ATTACK, 1, user, "once", "@daily", "UTC", True, None, (holder,))
+    jobs = [{"job": "report", "election": "other", "lines": [asdict(line)]}]
+    document = DOCUMENT | {"holder": holder, "now_ms": 0, "jobs": jobs}
+    output = output_of(path, "job run report --ssh {}", 200, document).decode()
+    assert output.removesuffix("\n").isprintable()
+    return arguments.read_text().splitlines(), output
+
+
+@pytest.mark.parametrize(
+    "holder", ["-V", "-oProxyCommand=id", "root@b", "b c", "$(id)", "b:22", ATTACK], ids=ascii
+)
+def test_job_run_starts_no_ssh_for_a_leader_that_is_no_host_name(path: Path, holder: str) -> None:
+    """The name could become an option, a login or a command."""
+    arguments, output = ssh_arguments(path, holder)
+    assert (arguments, "is not a host name" in output) == ([], True), output
+
+
+@pytest.mark.parametrize("user", ["start ]; id; [ end", "start$(id)", "start\\'", ATTACK], ids=ascii)
+def test_remote_command_has_only_the_typed_arguments(path: Path, user: str) -> None:
+    """Neither the agent's election and file nor a user name with shell syntax reaches the leader."""
+    arguments, output = ssh_arguments(path, "b", user)
+    assert arguments[-3:-1] == ["--", "b"], output
+    assert arguments[-1].endswith(" leader job run report")
+    assert "start" not in arguments[-1]

@@ -1,11 +1,13 @@
-"""`leader job run` starts only a job of the name that was typed, whatever the agent responds."""
+"""`leader job run` starts only the job that was typed, and refuses `--ssh` where it cannot work."""
 
+import signal
 from types import SimpleNamespace
 
 import pytest
 
+from leader.base.snapshot import LeadershipStatus
 from leader.cli import job_run
-from leader.errors import Refused
+from leader.errors import Refused, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 from tests.support.inventories import CrontabTree
@@ -43,3 +45,67 @@ def test_response_with_another_job_or_file_is_refused(run_report, job, file):
     """The agent's account is less privileged than the administrator."""
     with pytest.raises(Refused):
         run_report(job, file)
+
+
+@pytest.fixture
+def run_on_follower(tmp_path, monkeypatch):
+    """Provide a function that runs `report` on a follower, whose PATH is the test's empty directory."""
+    line = JobCrontabLineView("/etc/cron.d/jobs", 1, "app", "once", "@daily", "UTC", True, None, ("b",))
+    report = JobStatusReport("a", 0, (JobStatus("report", lines=(line,)),))
+    monkeypatch.setattr(job_run, "fetch_job_status", lambda *_: report)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    def run(ssh="admin@{}", holder="b", *, force=False):
+        agent = SimpleNamespace(leadership=lambda name: LeadershipStatus(name, "a", False, 1, holder, 0))
+        return job_run.run_job(agent, "report", None, "", force=force, ssh=ssh)
+
+    return run
+
+
+def write_program(path, script):
+    """Create a shell script."""
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "message"),
+    [
+        ({"force": True}, UsageError, "give one of them"),
+        ({"ssh": ""}, UsageError, "such as admin@"),
+        ({"ssh": "--force"}, UsageError, "such as admin@"),
+        ({"ssh": "{} -p 22"}, UsageError, "such as admin@"),
+        ({"holder": ""}, Refused, "no leader.*replace --ssh with --force"),
+        ({}, Refused, "ssh is not installed"),
+    ],
+)
+def test_unusable_ssh_option_is_refused(run_on_follower, options, error, message):
+    """The handler of Ctrl-C is restored."""
+    handler = signal.getsignal(signal.SIGINT)
+    with pytest.raises(error, match=message):
+        run_on_follower(**options)
+    assert signal.getsignal(signal.SIGINT) == handler
+
+
+@pytest.mark.parametrize(
+    ("uid", "login", "program"), [(0, "toor", "leader"), (5, "app", "leader"), (6, "admin", "sudo -n leader")]
+)
+def test_sudo_is_used_unless_the_login_is_root_or_the_jobs_user(
+    run_on_follower, tmp_path, capfd, uid, login, program
+):
+    """The fake ssh runs its last argument. The exit code arrives, and carriage returns do not."""
+    (tmp_path / "sh").symlink_to("/bin/sh")
+    write_program(tmp_path / "ssh", 'for line; do :; done; eval "$line"')
+    write_program(tmp_path / "id", f'[ "$1" = -u ] && echo {uid} || echo {login}')
+    for name in ("leader", "sudo"):
+        write_program(tmp_path / name, rf'printf "{name} %s\r\n" "$*"; exit 7')
+    assert run_on_follower() == 7
+    assert capfd.readouterr().out == f"{program} job run report\n"
+
+
+def test_failed_ssh_is_explained_and_not_retried(run_on_follower, tmp_path, capfd):
+    """The destination is printed first."""
+    write_program(tmp_path / "ssh", "echo lost >&2; exit 255")
+    assert run_on_follower() == 255
+    destination, error, advice = capfd.readouterr().err.splitlines()
+    assert ("admin@b" in destination, error, "may have started" in advice) == (True, "lost", True)
