@@ -96,6 +96,7 @@ def run_dev(node: str, socket: str) -> int:
             "cluster": "dev",
             "node": {"name": node or FIRST_NODE},
             "quorum": {"instances": quorum.urls, "lease": DEV_LEASE},
+            "jobs": {"keep_output": True, "log_output": True},
         }
         return AgentProcessRunner(from_document(document, "--dev"), paths, make_instances, reload=None).run()
     except AgentAlreadyRunningError as error:

@@ -168,7 +168,7 @@ def from_document(
     fitness = _fitness(table.table("fitness"))
     watchdog = read_watchdog(table.table("watchdog"), diagnostics, quorum.held_lease_ms)
     api = _api(table.table("api"))
-    jobs = _jobs(table.table("jobs"))
+    jobs = _jobs(table.table("jobs"), diagnostics)
     table.reject_unknown_keys()
     if diagnostics.problems:
         raise ConfigurationError(diagnostics.problems)
@@ -333,7 +333,7 @@ def _api(table: TomlTableReader) -> ApiConfig:
     return api
 
 
-def _jobs(table: TomlTableReader) -> JobsConfig:
+def _jobs(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> JobsConfig:
     defaults = JobsConfig()
     jobs = JobsConfig(
         users=table.take("users", rules.texts, defaults.users),
@@ -342,4 +342,6 @@ def _jobs(table: TomlTableReader) -> JobsConfig:
         log_output=table.take("log_output", rules.flag, defaults.log_output),
     )
     table.reject_unknown_keys()
+    if jobs.log_output and not jobs.keep_output:
+        diagnostics.note("jobs.log_output", "has no effect until jobs.keep_output is true")
     return jobs

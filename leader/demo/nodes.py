@@ -38,7 +38,8 @@ def render_config(name: str, instances: dict[str, str], lease_ms: int) -> str:
     listed = ", ".join(f'{instance} = "{url}"' for instance, url in instances.items())
     return (
         f'cluster = "{CLUSTER}"\n\n[node]\nname = "{name}"\n\n'
-        f'[quorum]\ninstances = {{ {listed} }}\nlease = "{format_duration(lease_ms)}"\n'
+        f'[quorum]\ninstances = {{ {listed} }}\nlease = "{format_duration(lease_ms)}"\n\n'
+        "[jobs]\nkeep_output = true\nlog_output = true\n"
     )
 
 

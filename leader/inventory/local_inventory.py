@@ -235,6 +235,8 @@ def settings_digest(jobs: JobsConfig) -> str:
     Default values are omitted, so that a release that adds a setting yields the same hash. The hash is too
     short to help with brute-forcing a secret contained in an alert command.
     """
+    # A node of 0.5 cannot set this key, so a difference would raise an alert that it cannot resolve.
+    jobs = replace(jobs, log_output=False)
     defaults, settings = asdict(JobsConfig()), asdict(replace(jobs, users=tuple(sorted(set(jobs.users)))))
     changed = {key: value for key, value in settings.items() if value != defaults[key]}
     return digest_of(json.dumps(changed, sort_keys=True))[:4]

@@ -43,6 +43,7 @@ tls = {{pinned_file = "{FOLDER}/{CERTIFICATE}"}}
 
 [jobs]
 keep_output = true
+log_output = true
 """
 """Job output may contain secrets, so setup enables it only for its own encrypted servers."""
 OPENSSL = (

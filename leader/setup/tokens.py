@@ -22,14 +22,19 @@ _START = re.compile(r"eN[o-r]")
 """The zlib header in base64."""
 _MAX_CANDIDATES = 20
 
-_NEW_KEY = re.compile(r"^(?=keep_output\b)", re.MULTILINE)
-_NEW_KEY_PREFIX = "# From leader 0.2 on: "
-"""Version 0.1 rejects unknown keys, so newer ones that setup writes are commented out inside the token."""
+_PREFIX_0_2 = "# From leader 0.2 on: "
+_NEW_KEY_PREFIXES = {"log_output": f"{_PREFIX_0_2}# From leader 0.6 on: ", "keep_output": _PREFIX_0_2}
+"""Older versions reject unknown keys, so newer ones that setup writes are commented out inside the token.
+
+Versions 0.2 to 0.5 strip the first prefix, so `log_output` needs a second one. They keep it in their
+file, and in their own tokens. If the second prefix alone restored the key, such a token would turn logging on
+after the cluster had turned it off. So only both together restore it, and the longer prefix comes first.
+"""
 
 
 def encode_token(files: SetupFiles) -> str:
     """Encode the files as a one-line join token with an integrity check."""
-    compatible = {**files, CONFIGURATION: _NEW_KEY.sub(_NEW_KEY_PREFIX, files[CONFIGURATION])}
+    compatible = {**files, CONFIGURATION: _hide_new_keys(files[CONFIGURATION])}
     return base64.urlsafe_b64encode(zlib.compress(json.dumps(compatible).encode(), 9)).decode()
 
 
@@ -57,8 +62,16 @@ def find_token(text: str) -> SetupFiles | None:
     return None
 
 
+def _hide_new_keys(configuration: str) -> str:
+    for key, prefix in _NEW_KEY_PREFIXES.items():
+        configuration = re.sub(rf"(?m)^(?={key}\b)", prefix, configuration)
+    return configuration
+
+
 def _restore_new_keys(configuration: str) -> str:
-    return configuration.replace(f"\n{_NEW_KEY_PREFIX}", "\n")
+    for prefix in _NEW_KEY_PREFIXES.values():
+        configuration = configuration.replace(f"\n{prefix}", "\n")
+    return configuration
 
 
 def _decode_prefix(letters: str) -> SetupFiles | None:

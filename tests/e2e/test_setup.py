@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import RELEASES_WITH_SETUP, install_release
+from tests.e2e.released import RELEASES, RELEASES_WITH_SETUP, install_release
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.shell import Shell, network, shells
@@ -158,3 +158,23 @@ def test_join_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_
         assert answer.code == 0, answer.said
         for node in nodes:
             assert "stays at generation 1" in node.run(f"echo {token} | leader setup --join").said
+        assert (logs_output(first), logs_output(second)) == (creator == "leader", False)
+
+
+def logs_output(node: Shell) -> bool:
+    """Return whether the node's configuration turns on `jobs.log_output`."""
+    shown = node.run("leader config show")
+    assert shown.code == 0, shown.said
+    return "log_output = true" in shown.said
+
+
+def test_repeated_setup_after_an_upgrade_does_not_turn_logging_on(nodes: list[Shell], tmp_path: Path) -> None:
+    """Nor does a new machine that joins the upgraded node."""
+    (released,) = install_release(tmp_path, RELEASES[-1]).command
+    first, second = nodes
+    assert first.run(f"{released} setup {UNUSED_ADDRESS}").code == 0
+    for arguments in (ADDRESS, ADDRESS, "", "--rotate-secrets"):
+        assert first.run(f"leader setup {arguments}").code == 0
+    token = first.run("leader setup --token").said.strip()
+    assert second.run(f"echo {token} | leader setup --join").code == 0
+    assert not any(map(logs_output, nodes))

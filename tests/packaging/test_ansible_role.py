@@ -125,6 +125,20 @@ def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> N
     target.machine.do("leader config test-alert")
 
 
+@pytest.mark.slow
+def test_role_keeps_the_nodes_log_output_unless_its_variable_is_set(target: Target) -> None:
+    """It adds no such key by itself, because version 0.5 would reject it."""
+
+    def value_after_play(**overrides: object) -> bool | None:
+        target.play(leader_keep_output=True, **overrides)
+        return tomllib.loads(target.machine.do(f"cat {FILE}"))["jobs"].get("log_output")
+
+    assert value_after_play() is None
+    target.machine.do("leader config set jobs.log_output true")
+    assert value_after_play() is True
+    assert value_after_play(leader_log_output=False) is False
+
+
 def play_manual(controller: Machine, options: str = "") -> tuple[str, list[int]]:
     """Run the manual's commands, and return their output and each host's number of changed tasks."""
     _, commands = blocks("sh", "Ansible")
@@ -167,6 +181,8 @@ def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb:
         assert not re.search(r"eN[o-r][\w-]{200}|PRIVATE KEY", log)
         assert re.match(r"eN[o-r][\w-]{200}", token_of(first))
         assert first.do("cat /etc/leader/password") not in log
+
+        assert all(node.succeeds(f"grep -x 'log_output = true' {FILE}") for node in nodes)
 
         before = [node_state(node) for node in nodes]
         assert play_manual(controller)[1] == [0, 0, 0]

@@ -123,7 +123,11 @@ def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path) -> None:
         assert "stays at generation 3" in second.do(join_command(original))
         text = second.do(f"cat {CONFIG}")
         assert "# mine" in text
-        assert tomllib.loads(text)["jobs"] == {"keep_output": True, "on_trouble": ["true"]}
+        assert tomllib.loads(text)["jobs"] == {
+            "keep_output": True,
+            "log_output": True,
+            "on_trouble": ["true"],
+        }
 
         third.do(f"{WAIT_FOR_LEADER}; systemctl stop leader; rm /etc/leader/*")
         assert_refused(third, join_command(original), "is outdated")

@@ -78,7 +78,7 @@ FIELDS = {
     Mute: "job since_ms until_ms reason user",
     MuteChangeResult: "changed warning now_ms mutes older_nodes",
     DoctorFinding: "severity code what why remedy",
-    JobsConfig: "users on_trouble keep_output",
+    JobsConfig: "users on_trouble keep_output log_output",
     TlsConfig: "ca_file cert_file key_file pinned_file",
 }
 VALUES = {

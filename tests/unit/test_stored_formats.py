@@ -499,6 +499,7 @@ def test_setup_files_load_as_a_configuration(release: str) -> None:
         assert Path(quorum.password_file).read_text() == PASSWORD
         assert Path(quorum.tls.pinned_file).read_text() == files["server.pem"]
         assert config.jobs.keep_output == (release in RELEASES_WITH_RECORDS)
+        assert not config.jobs.log_output
 
 
 @pytest.mark.parametrize("sample", CLUSTERS)

@@ -480,3 +480,13 @@ def test_unhealthy_node_can_change_its_other_health_checks(
     simulate_agent(monkeypatch, file, lambda: True)
     assert "has reloaded" in run("set fitness.command true")
     assert "has reloaded" in run("unset fitness.required_mounts")
+
+
+@pytest.mark.usefixtures("file")
+def test_log_output_without_keep_output_is_valid_and_explained() -> None:
+    """Turning off `keep_output` alone must not keep the agent from starting."""
+    for command in ("set jobs.log_output true", "check"):
+        assert "no effect until jobs.keep_output" in run(command)
+    assert not load().jobs.is_output_logged
+    assert "no effect" not in run("set jobs.keep_output true")
+    assert load().jobs.is_output_logged

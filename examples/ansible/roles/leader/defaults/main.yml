@@ -19,6 +19,8 @@ leader_cluster: "{{ 'prod' if leader_addresses else 'main' }}"
 leader_lease: "{{ '5s' if leader_addresses else '10s' }}"
 leader_keep_output: "{{ true if leader_addresses else none }}"
 
+leader_log_output: null # true or false; null keeps the node's value, which `leader setup` turns on for a new cluster
+
 leader_crontabs: {} # the name of each file in /etc/cron.d, and its text; the role deletes none
 leader_users: null # users besides root who may run guarded jobs, such as [deploy]
 leader_on_trouble: null # a list of alert commands; keep one with a secret URL in a vault

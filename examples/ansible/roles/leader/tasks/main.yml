@@ -52,6 +52,15 @@
     quiet: true
   when: leader_addresses | length > 0
 
+# An upgrade must not begin to store output, so the role has no default of its own.
+- name: Read whether the node logs the output of jobs
+  ansible.builtin.command:
+    argv: [grep, -oP, '^\s*log_output\s*=\s*\K(true|false)', /etc/leader/leader.toml]
+  register: leader_current_log_output
+  changed_when: false
+  failed_when: false # the file or the key may be missing
+  check_mode: false
+
 - name: Compare the keys in the node's configuration with the role's
   vars:
     leader_list_keys: |
