@@ -242,6 +242,13 @@ MUTANTS = [
         "is_config_refused = is_refused",
         "is_config_refused |= is_refused",
     ),
+    (
+        Rule.WRONG_RUN_LOG,
+        "stopped_agent:follower:long",
+        "leader/run_log/recorder.py",
+        "for run in set(history.runs).difference(old.runs):",
+        "for run in history.runs[:1]:",
+    ),
 ]
 """A rule, an accident, and a bug that breaks the rule in that accident."""
 

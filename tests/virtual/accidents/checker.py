@@ -9,6 +9,7 @@
 5. An alarm is sent only if its problem exists, and a recovery only after the repair.
 6. An accident sends no more notifications than its row states.
 7. After the repair, the verdict returns to OK.
+8. After the repair, each node lists exactly the guarded runs that started, with their results.
 
 Every exception is a hole in the promise, so it quotes its line of `promises.md`.
 """
@@ -23,6 +24,7 @@ from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.faults import Fault, FaultLog, is_candidate
 from tests.virtual.accidents.notifications import ALERT_DELAY_MS, AlarmLog
+from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.truth import NotificationChecker
 from tests.virtual.accidents.workload import CANARY, IS_LEADER_JOB, JOBS, due_times_ms, last_due_ms
 
@@ -48,6 +50,7 @@ class Rule(StrEnum):
     EARLY_RECOVERY = "a recovery was sent before the repair"
     TOO_MANY_NOTIFICATIONS = "more notifications were sent than the row allows"
     NOT_OK_AFTER_REPAIR = "the verdict did not return to OK after the repair"
+    WRONG_RUN_LOG = "a node's run log differed from what ran"
 
 
 class Limit(StrEnum):
@@ -162,7 +165,7 @@ class PromiseChecker:
     def _record(self, rule: Rule, subject: str) -> None:
         self._display_violations.setdefault((rule, subject), Violation(rule, subject, self._cluster.time))
 
-    # Rules 1, 2, 4, 5 and 6.
+    # Rules 1, 2, 4, 5, 6 and 8.
 
     def violations(self, max_notifications: int) -> list[Violation]:
         """Judge all that has happened, given that the accident has been repaired."""
@@ -171,6 +174,7 @@ class PromiseChecker:
             *self._display_violations.values(),
             *self.outstanding(),
             *self._wrong_notifications(max_notifications),
+            *(Violation(Rule.WRONG_RUN_LOG, fault) for fault in run_log_faults(self._cluster)),
         ]
 
     def _wrong_notifications(self, max_notifications: int) -> Iterator[Violation]:

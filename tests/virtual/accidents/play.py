@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from tests.virtual.accidents.checker import PromiseChecker, Violation, remaining_problems
 from tests.virtual.accidents.faults import Fault
+from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
 from tests.virtual.accidents.tables import ACCIDENTS, Target
 from tests.virtual.accidents.truth import untrue_service_notifications
@@ -86,12 +87,13 @@ def _follow_up(cluster, checker: PromiseChecker) -> None:
 
 
 def play_routine(cluster, work: Callable, timing: Timing) -> list[str]:
-    """Do routine work, and return the runs that did not start exactly once, and all notifications."""
+    """Do routine work, and return the lost, repeated and wrongly logged runs, and all notifications."""
     checker = _start(cluster)
     cluster.wait_until(timing.strike)
     work(cluster)
     cluster.wait_until(END_TIME)
-    return [*_wrong_runs(checker), *(notification.text for notification in cluster.alerts.received)]
+    notifications = [notification.text for notification in cluster.alerts.received]
+    return [*_wrong_runs(checker), *run_log_faults(cluster), *notifications]
 
 
 def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timing) -> list[str]:
@@ -118,7 +120,12 @@ def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timi
     if (handovers := count_terms(cluster) - earlier_terms) > row.handovers + setup.preempt:
         faults.append(f"the leadership flapped: {handovers} hand-overs")
     faults += [f"{violation.rule}: {violation.subject}" for violation in remaining_problems(cluster)]
-    return [*faults, *service_faults(cluster), *untrue_service_notifications(cluster)]
+    return [
+        *faults,
+        *run_log_faults(cluster),
+        *service_faults(cluster),
+        *untrue_service_notifications(cluster),
+    ]
 
 
 def service_faults(cluster) -> list[str]:

@@ -58,6 +58,8 @@ class Job:
     duration_s: float = 1
     output: str = ""
     starts: list[Start] = field(default_factory=list)
+    finished: list[Start] = field(default_factory=list)
+    """The starts whose program has exited by itself."""
 
     @property
     def minutes(self) -> list[str]:
@@ -153,11 +155,12 @@ def _run_job(name: str) -> int:
     cluster = process.machine.cluster
     job, tick = cluster.job(name), process.environment.get("LEADER_TICK", "")
     tick_ms = int(datetime.fromisoformat(tick).timestamp() * 1000) if tick else 0
-    exit_code = job.exit_code
-    job.starts.append(Start(process.machine.name, cluster.wall_ms(), tick_ms, exit_code))
+    start = Start(process.machine.name, cluster.wall_ms(), tick_ms, job.exit_code)
+    job.starts.append(start)
     sys.stdout.write(job.output)
     sleep(job.duration_s)
-    return exit_code
+    job.finished.append(start)
+    return start.exit_code
 
 
 def _run_daemon(name: str) -> int:
