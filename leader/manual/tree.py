@@ -94,6 +94,8 @@ def completion_source(metavar: str) -> ShellCompletionSource:
     word = metavar.rstrip("…")
     if word in NAMES:
         return ShellCompletionSource(names=word)
+    if word == "RUN":
+        return ShellCompletionSource(choices=("last",))
     if word == "KEY":
         return ShellCompletionSource(choices=SETTABLE_KEYS)
     return ShellCompletionSource(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())

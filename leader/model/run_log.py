@@ -70,7 +70,7 @@ class OutputState(StrEnum):
 
 @immutable
 class OutputPage:
-    """Consecutive bytes of one attempt's output; see `manual/schemas/run-output-page.json`."""
+    """Consecutive bytes of one attempt's output; see `page` in `manual/schemas/run-output.json`."""
 
     state: str
     position: int = 0

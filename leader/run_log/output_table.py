@@ -167,3 +167,6 @@ def expire(db: Connection, before_ms: int) -> None:
     """Delete the output of the runs that were claimed before this time."""
     if db.execute("DELETE FROM outputs WHERE tick_ms < ?", (before_ms,)).rowcount:
         drop_empty_shares(db)
+        db.commit()
+        # On a quiet node, old copies of the deleted pages would stay in the write-ahead log for months.
+        db.execute("PRAGMA wal_checkpoint(TRUNCATE)")

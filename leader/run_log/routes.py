@@ -75,8 +75,9 @@ class RunLogRoutes:
     async def _read(self, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with a page of output, if the client is an administrator or the run's user."""
         denial = self._permissions.control_denial_reason(request.peer)
-        if request.peer is None:
-            return self._permissions.deny(request, denial)
+        # A user who may not run jobs owns none, and must not cause traffic between the nodes.
+        if request.peer is None or self._permissions.claim_denial_reason(request.peer):
+            return self._permissions.deny(request, f"output is for a job's user in [jobs] users, so {denial}")
         body = JsonRequestBody(request.body)
         query = OutputRequest(
             *_parse_key(job, body, "id"),

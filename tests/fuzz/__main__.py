@@ -1,4 +1,4 @@
-"""The fuzzers of requests, replies and crontabs: `python -m tests.fuzz --count 1000000 --jobs 2`."""
+"""The fuzzers of requests, replies, peers' messages and crontabs: `python -m tests.fuzz --count 1000000`."""
 
 import argparse
 import sys
@@ -8,6 +8,7 @@ from concurrent.futures import ProcessPoolExecutor
 
 from leader.base import clock
 from tests.fuzz.crontabs import run_crontabs, run_shell_lines
+from tests.fuzz.peers import run_peer_messages
 from tests.fuzz.runs import run_messages, run_replies, run_requests
 
 CHUNK = 5000
@@ -38,6 +39,7 @@ def main() -> None:
         ("requests", run_requests, chosen.count),
         ("replies", run_replies, chosen.count - messages),
         ("replies that are published", run_messages, messages),
+        ("exchanges between peers", run_peer_messages, messages),
         ("shell lines", run_shell_lines, chosen.count),
         ("crontabs", run_crontabs, chosen.count),
     ):

@@ -29,7 +29,8 @@ PATHS = [
     "/v1/events",
     "/v1/jobs", "/v1/jobs/report", "/v1/jobs/report/claim", "/v1/jobs/report/run", "/v1/jobs/report/end",
     "/v1/pause", "/v1/resume", "/v1/nodes/b/forget", "/metrics", "/livez", "/readyz", "/", "", "*", "//",
-    "/..", "/v1/mute", "/v1/unmute", "/v1/annotations",
+    "/..", "/v1/mute", "/v1/unmute", "/v1/annotations", "/v1/runs/report/output", "/v1/jobs/report/output",
+    "/v1/runs?limit=b", "/v1/runs/report?cursor=1,report:default,b&election=default&id=b",
 ]  # fmt: skip
 NAMES = [
     "..", ".", "a/../b", "%2e%2e%2f", "%00", "%0d%0aX: y", "\x1b[31m", "%1b%5b31m", "é", "%ff", "a" * 65, "%",
@@ -52,6 +53,7 @@ KEYS = [
     "to", "drain", "force", "timeout_ms", "reason", "for_ms", "gap_ms", "wait_ms", "nonce", "election",
     "tick_ms",
     "overlap", "rerun_interrupted", "called_at_ns", "state", "term", "duration_ms", "code", "other",
+    "id", "node", "attempt", "position", "data", "end", "unlogged",
 ]  # fmt: skip
 
 

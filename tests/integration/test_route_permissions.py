@@ -20,8 +20,9 @@ GUEST, JOB_USER, OPERATOR = 54_321, 65_534, 54_322
 """User IDs. The second is nobody, and the third gets the API group."""
 API_GROUP = grp.getgrgid(1)
 JOB_ROUTES = {
-    f"/v1/jobs/report/{name}" for name in ("claim", "late", "start", "run", "end", "retry", "survivor")
-} | {"/v1/register-service"}
+    f"/v1/jobs/report/{name}"
+    for name in ("claim", "late", "start", "run", "end", "retry", "survivor", "output")
+} | {"/v1/register-service", "/v1/runs/report/output"}
 
 
 def post_routes() -> set[str]:

@@ -39,6 +39,7 @@ from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobStatusReport, JobTrendReport
 from leader.model.node_cron import NodeCronSnapshot
+from leader.model.run_log import OutputPage, RunListing
 from leader.model.runs import RunRecord, RunState
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes
@@ -48,6 +49,7 @@ from leader.problems.model import Problem, ProblemReport
 from leader.problems.problem_rules import report_from_status
 from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardReport
 from leader.problems.verdict import Verdict
+from leader.run_log.routes import RunLogRoutes
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
@@ -230,6 +232,25 @@ class FakeAlerts:
         raise Refused("the agent has no [jobs] on_trouble command")
 
 
+class FakeRunLog:
+    """An empty run log that accepts all output."""
+
+    def __init__(self) -> None:
+        self.outputs = self
+
+    async def list_runs(self, _query) -> RunListing:
+        return RunListing("a", NOW_MS)
+
+    async def has_job(self, _job) -> bool:
+        return False
+
+    async def read_output(self, _node, _request) -> OutputPage:
+        return OutputPage("complete")
+
+    async def store(self, _key, _user, _chunk) -> bool:
+        return True
+
+
 def fake_router(source: "FakeSource") -> Router:
     """Return a router with the agent's real routes. The source itself serves as status and event bus."""
     router, permissions, driver = Router(SUGGESTED_PATHS), FakePermissions(source), FakeDriver(source)
@@ -280,6 +301,7 @@ def fake_router(source: "FakeSource") -> Router:
     OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))
     JobListRoutes(lambda: jobs, source.refresh_runs, source.views).register(router.feature("job_history"))
     register_job_trend_route(router.feature("job_trend"), lambda _job: JobTrendReport())
+    RunLogRoutes(FakeRunLog, lambda _job: one_step(None), permissions).register(router.feature("run_log"))
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
     attempts = JobAttemptRoutes(
         history_in_memory(), source.run_control, driver, lambda _: source.term, permissions

@@ -5,6 +5,7 @@ import re
 import socket
 import subprocess
 import sys
+from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
@@ -32,6 +33,16 @@ DOCUMENT = {
     "is_last_failure": True,
 }
 """Has the fields of several responses, because clients ignore the others."""
+LISTED_RUN = RUN | {"tick_ms": 0, "attempts": 2} | dict.fromkeys(("job", "election", "stop_cause"), ATTACK)
+RUN_LOG = DOCUMENT | {
+    **dict.fromkeys(("storage_problem", "reason", "unlogged"), ATTACK),
+    "now_ms": 0,
+    "runs": [LISTED_RUN | {"id": ATTACK, "state": ATTACK}],
+    "jobs": [{"job": "report", "runs": [RUN | {"state": "running", "node": "a"}]}],
+    "state": "complete",
+    "data": b64encode(ATTACK.encode(errors="surrogateescape")).decode(),
+}
+"""Logged output is in base64, so the command itself must escape it."""
 
 
 @pytest.fixture
@@ -66,6 +77,14 @@ def output_of(path: Path, command: str, status: int, document: object) -> bytes:
     ("command", "status", "document"),
     [
         ("job logs report", 200, DOCUMENT),
+        ("job runs", 200, RUN_LOG),
+        ("job runs report --json", 200, RUN_LOG),
+        ("job logs report --run last", 200, RUN_LOG),
+        ("job logs report --run last --json", 200, RUN_LOG),
+        ("job logs report --run older", 200, RUN_LOG | {"state": "absent"}),
+        ("job logs report --run r1", 200, RUN_LOG | {"state": "unreachable"}),
+        ("job logs report -f", 200, RUN_LOG),
+        ("job logs report --follow", 200, RUN_LOG | {"state": "incomplete", "data": ""}),
         ("step-down --drain", 200, DOCUMENT | {"holder": "other" + ATTACK}),
         ("pause", 200, DOCUMENT),
         ("is-leader --verbose", 503, {}),
@@ -79,6 +98,7 @@ def test_command_prints_no_control_character_from_the_agent(
     """The rest of the text is shown."""
     output = output_of(path, command, status, document)
     assert re.search(b"start.*end", output)
+    assert b"a bug in leader" not in output
     assert b"\x9b" not in output
     assert output.decode(errors="replace").replace("\n", "").isprintable()
 

@@ -67,9 +67,11 @@ def test_schemas_match_commands_with_json_option() -> None:
         "problems",
         "inventory",
         "job-status",
+        "run-output",
+        "runs",
         "safeguards",
         "services",
-    }  # these describe routes
+    }  # these describe routes and subcommands
 
 
 @pytest.mark.parametrize("name", SCHEMAS)

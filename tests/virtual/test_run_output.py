@@ -1,0 +1,137 @@
+"""`leader job logs --run` and `-f` on a follower."""
+
+import json
+
+import pytest
+
+from tests.support.schemas import check
+
+LOGGING = "keep_output = true\nlog_output = true"
+
+
+def run_job(cluster, output: str, exit_code: int = 0, options: str = "") -> str:
+    """Run the job `report` on the leader, and return the run's short ID."""
+    job, leader = cluster.job("report"), cluster.leader()
+    job.output, job.exit_code = output, exit_code
+    leader.run(f"leader once report --gap 0s {options} -c report")
+    return leader.output_of("leader job runs report").splitlines()[1].split()[0]
+
+
+def logs(machine, options: str, exit_code: int = 0) -> tuple[str, str]:
+    """Return the standard output and standard error of `leader job logs report`."""
+    process = machine.run(f"leader job logs report {options}")
+    assert process.result == exit_code, process.output
+    return process.stdout.getvalue(), process.stderr.getvalue()
+
+
+def test_follower_prints_the_output_of_any_run(cluster):
+    """The first runs have left the history. Without options, it still prints the last failure."""
+    cluster.start(jobs=LOGGING)
+    follower = cluster.followers()[0]
+    first = run_job(cluster, "first \x1b[31m\r\n")
+    retried = run_job(cluster, "try\n", 3, "--retries 1 --retry-delay 1s")
+    assert "--run last" not in logs(follower, "")[1]
+    for number in range(11):
+        run_job(cluster, f"run {number}")
+    assert logs(follower, f"--run {first}")[0] == "first \\x1b[31m\n"
+    text, notes = logs(follower, f"--run {retried}")
+    assert (text.count("try\n"), "attempt 1 exited with 3" in text, "attempt 2:" in notes) == (2, True, True)
+    assert logs(follower, "--run last")[0] == logs(follower, "-f")[0] == "run 10\n"
+    assert "nothing is running" in logs(follower, "-f")[1]
+    text, notes = logs(follower, "")
+    assert (text, "--run last" in notes) == ("try\n", True)
+
+
+def test_json_marks_the_omitted_middle_and_matches_its_schema(cluster):
+    """So does that of the listing."""
+    cluster.start(jobs=LOGGING)
+    follower = cluster.followers()[0]
+    output = "".join(f"{number:09}\n" for number in range(20_000))
+    run_job(cluster, output)
+    document = json.loads(logs(follower, "--run last --json")[0])
+    check(document, "run-output")
+    assert [part["text"] for part in document["parts"]] == [output[:32_768], "", output[-98_304:]]
+    assert (document["truncated"], document["is_complete"]) == (True, True)
+    check(json.loads(follower.output_of("leader job runs --json")), "runs")
+    check(follower.get("/v1/runs/report?failed=0&limit=1"), "runs")
+
+
+def test_following_prints_each_attempt_once_across_reloads(cluster):
+    """It ends with the run's result."""
+    cluster.start(jobs=LOGGING)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    job = cluster.job("report")
+    job.output, job.exit_code, job.duration_s = "one\n", 1, 10
+    leader.begin("leader once report --retries 1 --retry-delay 5s -c report")
+    cluster.wait(seconds=0.1)
+    reader = follower.begin("leader job logs report -f")
+    leader.reload_agent()
+    cluster.wait_for(lambda: reader.stdout.getvalue() == "one\n", within_s=8)
+    job.output, job.exit_code = "two\n", 0
+    follower.reload_agent()
+    assert cluster.wait_for_process(reader).result == 0
+    assert reader.stdout.getvalue().splitlines()[::2] == ["one", "two"]
+    assert f"report succeeded on {leader}" in reader.stderr.getvalue().splitlines()[-1]
+
+
+def test_power_cut_ends_following_and_leaves_marked_output(cluster):
+    """Until the node is back, only the end of the last failure is available."""
+    cluster.start(jobs=LOGGING)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    failed = run_job(cluster, "error\n", 1)
+    job = cluster.job("report")
+    job.output, job.duration_s = "working\n", 600
+    leader.begin("leader once report --gap 0s -- report")
+    reader = follower.begin("leader job logs report -f")
+    cluster.wait(seconds=5)
+    leader.power_off()
+    cluster.wait_for(lambda: not reader.is_running, within_s=35)
+    assert (reader.result, reader.stdout.getvalue()) == (1, "working\n")
+    assert reader.stderr.getvalue().endswith(f"cannot be read: {leader} is down or does not respond\n")
+    assert logs(follower, f"--run {failed}")[0] == "error\n"
+    check(json.loads(logs(follower, f"--run {failed} --json")[0]), "run-output")
+    assert f"{leader} is down" in logs(follower, "--run last", 1)[1]
+    leader.boot()
+    cluster.wait(seconds=30)
+    text, notes = logs(follower, "--run last")
+    assert (text, "incomplete" in notes) == ("working\n", True)
+
+
+@pytest.mark.parametrize(
+    ("command", "reason"),
+    [
+        ("-- report 2>&1 </etc/hostname", "it printed nothing"),
+        ("-c 'report >> /var/log/report.log 2>&1'", "redirects output to /var/log/report.log on web1"),
+        ("-c '{ a; b; } >/dev/null 2>/tmp/errors'", "redirects output to /dev/null and /tmp/errors on web1"),
+        ("-c 'report 2>&1 | logger -t report'", "redirects output to the program logger on web1"),
+    ],
+)
+def test_empty_output_gets_one_sentence_with_the_reason(cluster, command, reason):
+    """The redirection is read from the reader's own copy of the crontab."""
+    cluster.start(f"0 3 * * * root leader once report {command}\n", ("web1",), jobs=LOGGING)
+    run_job(cluster, "")
+    text, notes = logs(cluster.leader(), "--run last")
+    assert (text, notes.count("\n"), notes.endswith(f"{reason}\n")) == ("", 1, True), notes
+
+
+def test_output_expires_after_35_days(cluster):
+    """The run stays listed."""
+    cluster.start(names=("web1",), jobs=LOGGING)
+    machine = cluster.leader()
+    run_id = run_job(cluster, "old secret\n")
+    for days, exit_code in ((34, 0), (1, 1)):
+        machine.step_clock(days * 86_400)
+        machine.reload_agent()
+        _, notes = logs(machine, f"--run {run_id}", exit_code)
+    assert "after 35 days" in notes
+    assert not any(b"old secret" in path.read_bytes() for path in machine.state.glob("output-*"))
+
+
+@pytest.mark.parametrize("settings", ["keep_output = true", "log_output = true"])
+def test_one_key_alone_stores_no_output(cluster, settings):
+    """The message names the other key."""
+    cluster.start(names=("web1",), jobs=settings)
+    run_job(cluster, "secret\n")
+    _, notes = logs(cluster.leader(), "--run last", 1)
+    assert (notes.count("config set"), settings.split()[0] in notes) == (1, False)
+    assert not list(cluster.leader().state.glob("output-*"))
