@@ -191,8 +191,13 @@ class OutputLog:
             LogUnavailableError: the file cannot be read.
         """
         if not self._settings.is_output_logged:
-            keys = [key for key in ("keep_output", "log_output") if not getattr(self._settings, key)]
-            commands = " and ".join(f"`leader config set jobs.{key} true`" for key in keys)
+            keys = {
+                "jobs.keep_output": self._settings.keep_output,
+                "jobs.log_output": self._settings.log_output,
+            }
+            commands = " and ".join(
+                f"`leader config set {key} true`" for key, is_on in keys.items() if not is_on
+            )
             reason = f"logging is off on {self._node}: for later runs, run {commands} on every node"
             return OutputPage(OutputState.ABSENT, reason=reason)
         await self._flush()

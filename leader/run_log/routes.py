@@ -32,6 +32,8 @@ from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
 from leader.server.router import FeatureRoutes
 
+OutputHandler = Callable[[str, HttpRequest, str], Awaitable[HttpResponse]]
+"""Gets the name of the user, the request, and the job."""
 MAX_POSITION = 2**52
 QUERY_PARAMETERS = ("election", "id", "since_ms", "until_ms", "failed", "limit", "cursor")
 
@@ -56,8 +58,17 @@ class RunLogRoutes:
         """Register the routes."""
         routes.get("/v1/runs", partial(_defer, self._list))
         routes.get("/v1/runs/{job}", partial(_defer, self._list))
-        routes.post("/v1/runs/{job}/output", partial(_defer, self._read), reason="needs permission")
-        routes.post("/v1/jobs/{job}/output", partial(_defer, self._store))
+        routes.post("/v1/runs/{job}/output", partial(self._authorize, self._read), reason="needs permission")
+        routes.post("/v1/jobs/{job}/output", partial(self._authorize, self._store))
+
+    def _authorize(self, handler: OutputHandler, request: HttpRequest, job: str) -> HttpResponse:
+        """Call the handler if the client may run jobs. Others own no run, and must not reach other nodes."""
+        denial = self._permissions.claim_denial_reason(request.peer)
+        if denial or request.peer is None:
+            return self._permissions.deny(
+                request, f"output is for the job's user and the administrators; {denial}"
+            )
+        return _defer(partial(handler, user_name(request.peer.uid)), request, job)
 
     async def _list(self, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with the runs that match the query string."""
@@ -72,30 +83,24 @@ class RunLogRoutes:
 
         return await respond_in_slices(request, compute())
 
-    async def _read(self, request: HttpRequest, job: str) -> HttpResponse:
+    async def _read(self, user: str, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with a page of output, if the client is an administrator or the run's user."""
         denial = self._permissions.control_denial_reason(request.peer)
-        # A user who may not run jobs owns none, and must not cause traffic between the nodes.
-        if request.peer is None or self._permissions.claim_denial_reason(request.peer):
-            return self._permissions.deny(request, f"output is for a job's user in [jobs] users, so {denial}")
         body = JsonRequestBody(request.body)
         query = OutputRequest(
             *_parse_key(job, body, "id"),
             started_ms=body.number("started_ms", clock.wall_ms(), clock.MAX_WALL_MS),
             attempt=_parse_attempt(body),
             position=body.number("position", 0, MAX_POSITION),
-            user=user_name(request.peer.uid) if denial else None,
+            user=user if denial else None,
         )
         page = await self._service().read_output(body.name("node", ""), query)
         if page.state == OutputState.DENIED:
             return self._permissions.deny(request, f"{page.reason}, so {denial}")
         return json_response(200, page)
 
-    async def _store(self, request: HttpRequest, job: str) -> HttpResponse:
+    async def _store(self, user: str, request: HttpRequest, job: str) -> HttpResponse:
         """Store a guard's chunk; `model/output_chunks.py` describes the request and the statuses."""
-        denial = self._permissions.claim_denial_reason(request.peer)
-        if denial or request.peer is None:
-            return self._permissions.deny(request, denial)
         body = JsonRequestBody(request.body)
         chunk = OutputChunk(
             attempt=_parse_attempt(body),
@@ -104,7 +109,7 @@ class RunLogRoutes:
             end=body.choice("end", ("", OutputEnd.ATTEMPT, OutputEnd.RUN)),
             unlogged=body.choice("unlogged", ("", UnloggedOutput.REDIRECTED, UnloggedOutput.TERMINAL)),
         )
-        key, user = _parse_key(job, body, "nonce"), user_name(request.peer.uid)
+        key = _parse_key(job, body, "nonce")
         try:
             is_stored = await self._service().outputs.store(key, user, chunk)
         except LogUnavailableError as error:

@@ -22,7 +22,7 @@ from leader.tui.command_hints import SUBCOMMANDS
         ("logs report", "`leader job logs report`"),
         ("stop report", "`leader job stop report`"),
         ("test-alert", "`leader config test-alert`"),
-        ("job rn report", "Did you mean 'run'?"),
+        ("job rn report", "Did you mean 'run', 'runs'?"),
         ("job catchup", "Did you mean 'catch-up'?"),
         ("job logs", "missing argument 'JOB'"),
         ("job --json", "no such option"),
