@@ -56,7 +56,7 @@ class OutputState(StrEnum):
     RUNNING = "running"
     """The run has printed nothing further yet."""
     UPLOADING = "uploading"
-    """The attempt has just ended, and the rest of its output may still arrive."""
+    """The attempt has just begun or ended, and more of its output may still arrive."""
     COMPLETE = "complete"
     INCOMPLETE = "incomplete"
     """The end of the attempt's output never arrived."""

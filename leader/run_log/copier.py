@@ -36,9 +36,11 @@ class RunLogCopier:
         self._channel = channel
         self._peers = peers
         self._is_in_round = False
+        self.has_found_runs = False
+        """Whether the current round is copying rows."""
 
     @property
-    def is_copying(self) -> bool:
+    def is_asking(self) -> bool:
         """Whether the peers are being asked for missing runs, or will be in a moment."""
         return (self._is_in_round or self._recorder.new_gap.is_set()) and bool(self._peers())
 
@@ -59,7 +61,7 @@ class RunLogCopier:
             for node in sorted(peers):
                 with suppress(LogUnavailableError, ValueError):
                     await self._copy_from(node)
-            self._is_in_round = False
+            self._is_in_round = self.has_found_runs = False
             # Even a round without errors is repeated soon: the peers may have been copying too.
             due_ns, interval_ns = clock.now_ns() + interval_ns, min(2 * interval_ns, MAX_INTERVAL_NS)
 
@@ -70,6 +72,7 @@ class RunLogCopier:
         offered = union(map(_decode_period, require_list(reply.get("periods"))))
         for gap in reversed(gaps_before(own, own[-1].until_ms)):
             if supplied := parts_within(offered, gap):
+                self.has_found_runs = True
                 await self._copy_gap(node, gap, supplied)
 
     async def _copy_gap(self, node: str, gap: Period, supplied: list[Period]) -> None:

@@ -36,6 +36,7 @@ MAX_WAITING_UPLOADS = 32
 WRITE_DELAY_S = 0.2
 """A claim is written slightly later, so that it does not compete with the start of its job."""
 UPLOAD_GRACE_MS = (UPLOAD_TIMEOUT_S + 2) * SECOND_MS
+GRANT_GRACE_MS = 3 * SECOND_MS
 EXPIRY_INTERVAL_MS = HOUR_MS
 
 
@@ -206,6 +207,9 @@ class OutputLog:
             lambda db: output_table.read(db, key, request.attempt, request.position, PAGE_BYTES)
         )
         if stored is None:
+            # The other nodes see a run a moment before its claim is granted here.
+            if self._is_running(key.id) and abs(clock.wall_ms() - request.started_ms) < GRANT_GRACE_MS:
+                return OutputPage(OutputState.UPLOADING, request.position)
             return OutputPage(OutputState.ABSENT, reason=await self._explain_absence(request))
         if request.user not in (None, stored.owner):
             return OutputPage(OutputState.DENIED, reason=f"the job ran as {stored.owner}")

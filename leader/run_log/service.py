@@ -59,7 +59,7 @@ class RunLogService:
             with suppress(LogUnavailableError):  # the older runs can still be read
                 await recorder.flush()
             coverage = recorder.coverage or await recorder.read(run_table.read_coverage)
-            is_copying = self.copier.is_copying
+            is_asking = self.copier.is_asking
             found = await recorder.read(partial(run_table.find, query=query))
             alive = self._cluster.alive() if self._histories.has_majority() else None
             runs = await run_in_slices(collect(partial(self._display, alive), found.runs), owner=self)
@@ -72,7 +72,7 @@ class RunLogService:
             next_cursor=",".join(map(str, found.runs[-1].key)) if found.has_more else "",
             gaps=gaps,
             trimmed_ms=found.trimmed_ms if found.trimmed_ms >= max(1, listed.since_ms) else None,
-            is_copying=is_copying and bool(gaps),
+            is_copying=self.copier.has_found_runs or (is_asking and bool(gaps)),
             storage_problem=recorder.database.problem,
         )
 

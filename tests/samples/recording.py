@@ -1,7 +1,12 @@
 """Helpers for the scenarios that record samples: run released commands, and read what the agents stored."""
 
 import json
+import shutil
+import sqlite3
 from collections.abc import Callable, Iterable
+from contextlib import closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import redis
@@ -48,6 +53,16 @@ def read_cron_files(node: Node) -> dict[str, str]:
     return {name: text.replace(json.loads(text)["boot"], BOOT_ID) for name, text in files.items()}
 
 
+def dump_database(path: Path) -> str:
+    """Return an SQLite file as SQL. It is read from a copy, because the agent keeps it locked."""
+    with TemporaryDirectory() as directory:
+        for file in path.parent.glob(f"{path.name}*"):
+            shutil.copy(file, directory)
+        with closing(sqlite3.connect(Path(directory, path.name))) as db:
+            (version,) = db.execute("PRAGMA user_version").fetchone()
+            return "\n".join((f"PRAGMA user_version = {version};", *db.iterdump(), ""))
+
+
 def read_consistent_files(
     node: Node, server: redis.Redis, read_api: Callable[[], dict[str, Any]]
 ) -> dict[str, str] | None:
@@ -55,7 +70,9 @@ def read_consistent_files(
     before = record_file(node)
     responses = read_api()
     hashes = {name: values for name in HASHES if (values := server.hgetall(f"leader:{CLUSTER}:{name}"))}
-    state = {f"state/{file.name}": file.read_text() for file in node.state.iterdir() if file.suffix}
+    text_files = (file for file in node.state.iterdir() if file.suffix not in ("", ".db", ".db-wal"))
+    state = {f"state/{file.name}": file.read_text() for file in text_files}
+    state |= {f"run-log/{file.stem}.sql": dump_database(file) for file in node.state.glob("*.db")}
     stamps = dict(line.split()[:2] for line in before.splitlines())
     if stamps != hashes["record-stamps"] or record_file(node) != before:
         return None

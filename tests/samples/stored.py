@@ -11,6 +11,9 @@ Each release has a directory that is named after its commit. Never edit or regen
                  `stamps.json` with the modification time of each of the launcher's stamps, by path
     deploy/      from version 0.5 on, node b of a third cluster: the same files as for node a above, and
                  `service-locks.json` with the bytes that its service has locked, by directory
+    run-log/     from version 0.6 on, the SQLite files of node a, as SQL
+
+`run-log-1/` has version 1 of those files with every kind of row, and in `commands.json` what was printed.
 """
 
 import json

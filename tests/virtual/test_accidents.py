@@ -245,9 +245,9 @@ MUTANTS = [
     (
         Rule.WRONG_RUN_LOG,
         "stopped_agent:follower:long",
-        "leader/run_log/recorder.py",
-        "for run in set(history.runs).difference(old.runs):",
-        "for run in history.runs[:1]:",
+        "leader/run_log/copier.py",
+        "add_copied(page, ",
+        "add_copied([], ",
     ),
 ]
 """A rule, an accident, and a bug that breaks the rule in that accident."""

@@ -1,9 +1,12 @@
 """`leader job logs --run` and `-f` on a follower."""
 
 import json
+import sqlite3
+from contextlib import closing
 
 import pytest
 
+from tests.samples.stored import SAMPLES, read_json, without_new_keys
 from tests.support.schemas import check
 
 LOGGING = "keep_output = true\nlog_output = true"
@@ -135,3 +138,23 @@ def test_one_key_alone_stores_no_output(cluster, settings):
     _, notes = logs(cluster.leader(), "--run last", 1)
     assert (notes.count("config set"), settings.split()[0] in notes) == (1, False)
     assert not list(cluster.leader().state.glob("output-*"))
+
+
+def test_files_of_schema_version_1_give_the_same_answers_and_take_new_runs(cluster):
+    """No history knows their jobs any more."""
+    cluster.start(names=(), jobs=LOGGING)
+    cluster.wait_until("03:00")
+    machine = cluster.add_machine("web1")
+    machine.agent.kill_tree()
+    for file in machine.state.glob("*.db*"):
+        file.unlink()
+    for sample in (SAMPLES / "run-log-1").glob("*.sql"):
+        with closing(sqlite3.connect(machine.state / f"{sample.stem}.db")) as db:
+            db.executescript(sample.read_text())
+    machine.start_agent()
+    cluster.wait_for(machine.leads)
+    for command, stored in read_json("run-log-1", "commands.json").items():
+        assert without_new_keys(json.loads(machine.output_of(command)), stored) == stored
+    run_id = run_job(cluster, "new\n")
+    assert logs(machine, f"--run {run_id}")[0] == "new\n"
+    assert not list(machine.state.glob("*.damaged"))

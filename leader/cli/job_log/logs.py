@@ -1,7 +1,8 @@
 """`leader job logs`: choosing a run, printing its output, and saying why there is none."""
 
 import json
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, fields
 from functools import partial
@@ -17,17 +18,18 @@ from leader.api.job_control import (
 )
 from leader.api.queries import AgentClientBase
 from leader.base.sanitize import is_valid_name, name_argument
-from leader.cli.job_log.reader import OutputPiece, OutputUnavailableError, RunOutputReader
+from leader.cli.job_log.reader import POLL_INTERVAL_S, OutputPiece, OutputUnavailableError, RunOutputReader
 from leader.cli.job_run import describe_run, print_note
 from leader.cron.job_lines import output_redirections
 from leader.errors import LeaderError, Refused, UsageError
 from leader.model.gap import MAX_OUTPUT_BYTES
 from leader.model.job_status import JobOutputView, JobRunSummary, JobStatus
 from leader.model.output_chunks import UnloggedOutput
-from leader.model.run_log import OutputState, matches_run_id, short_run_id
+from leader.model.run_log import OutputPage, OutputState, matches_run_id, short_run_id
 from leader.model.runs import DISABLED, SKIPPED, RunState
 
 LAST_RUN = "last"
+RESULT_POLLS = 4
 NOT_STARTED_STATES = (RunState.MISSED, SKIPPED, DISABLED)
 
 
@@ -57,7 +59,9 @@ def show_last_failure(agent: AgentClientBase, name: str, election: str | None, *
     elif last.id != output.run.id:
         print_note(f"there is a later run: see {command}")
     extent = f"the last {MAX_OUTPUT_BYTES // 1024} KiB of its output:" if output.truncated else "its output:"
-    summary = extent if output.text else _explain_silence(jobs, output.run.node, "")
+    summary = (
+        extent if output.text else _explain_silence(jobs, output.run.node, OutputPage(OutputState.COMPLETE))
+    )
     print_note(f"{describe_run(name, output.run)}; {summary}")
     if output.text:
         print(output.text.removesuffix("\n"))
@@ -85,68 +89,53 @@ def show_run_output(
     # A run on a node that is restarting is displayed as interrupted, so `follow` applies to any run.
     has_ended = selected.run.code is not None
     reader = RunOutputReader(partial(fetch_output_page, agent, *selected), follow=follow and not has_ended)
-    heading = describe_run(name, selected.run)
-    printer = _OutputPrinter(
-        f"nothing is running: {heading}" if run_id is None and not is_running else heading
-    )
-    explain = partial(
-        _explain_silence, [job for job in jobs if job.election == selected.election], selected.run.node
-    )
+    jobs = [job for job in jobs if job.election == selected.election]
+    explain = partial(_explain_silence, jobs, selected.run.node)
+    prefix = "nothing is running: " if run_id is None and not is_running else ""
     try:
         if as_json:
-            pieces = list(reader.pieces())
-            is_complete = reader.last_page.state == OutputState.COMPLETE and not reader.is_incomplete
-            _print_json(selected, pieces, truncated=reader.is_truncated, is_complete=is_complete)
-            return
-        for piece in reader.pieces():
-            printer.print(piece)
-            if not printer.has_begun and reader.last_page.state in (
-                OutputState.RUNNING,
-                OutputState.COMPLETE,
-            ):
-                page = reader.last_page
-                if not (page.data or page.has_next_attempt):
-                    printer.begin(explain(page.unlogged, is_running=page.state == OutputState.RUNNING))
+            _print_logged_json(selected, reader, explain)
+        else:
+            _print_text(reader, prefix + describe_run(name, selected.run), explain)
     except OutputUnavailableError as error:
-        if printer.has_begun:
-            raise Refused(f"the rest of the output cannot be read: {error}") from None
         _show_replicated_end(agent, selected, str(error), as_json=as_json)
         return
-    finally:
-        printer.end_line()
-    if printer.has_text and reader.last_page.unlogged:
-        print_note(f"this is only a part of the output: {explain(reader.last_page.unlogged)}")
     if follow and is_running:
         _print_result(agent, selected)
 
 
-class _OutputPrinter:
-    """Prints output, and notes on standard error. A heading comes first, and each note begins a line."""
-
-    def __init__(self, heading: str) -> None:
-        self.has_begun = False
-        self.has_text = False
-        self._heading = heading
-        self._is_line_open = False
-
-    def begin(self, summary: str) -> None:
-        self.has_begun = True
-        print_note(f"{self._heading}; {summary}")
-
-    def print(self, piece: OutputPiece) -> None:
-        if (piece.text or piece.note) and not self.has_begun:
-            self.begin("its output:")
-        if piece.note:
-            self.end_line()
-            print_note(piece.note)
-        if piece.text:
-            print(piece.text, end="", flush=True)
-            self.has_text, self._is_line_open = True, not piece.text.endswith("\n")
-
-    def end_line(self) -> None:
-        if self._is_line_open:
-            self._is_line_open = False
+def _print_text(reader: RunOutputReader, heading: str, explain: Callable[[OutputPage], str]) -> None:
+    """Print a heading and the output as it arrives. Notes go to standard error, and each begins a line."""
+    summary, is_line_open = "", False
+    try:
+        for _, text, note in reader.pieces():
+            if not summary and (text or note or reader.is_silent):
+                summary = explain(reader.last_page) if reader.is_silent else "its output:"
+                print_note(f"{heading}; {summary}")
+            if text or note:
+                print("\n" if note and is_line_open else text, end="", flush=True)
+                is_line_open = not (note or text.endswith("\n"))
+            if note:
+                print_note(note)
+    except OutputUnavailableError as error:
+        if summary:
+            raise Refused(f"the rest of the output cannot be read: {error}") from None
+        raise
+    finally:
+        if is_line_open:
             print(flush=True)
+    if reader.last_page.unlogged and (reason := explain(reader.last_page)) != summary:
+        print_note(f"not all output is logged: {reason}")
+
+
+def _print_logged_json(
+    selected: SelectedRun, reader: RunOutputReader, explain: Callable[[OutputPage], str]
+) -> None:
+    pieces = list(reader.pieces())
+    if reader.is_silent or reader.last_page.unlogged:
+        pieces.append(OutputPiece(pieces[-1].attempt, note=explain(reader.last_page)))
+    is_complete = reader.last_page.state == OutputState.COMPLETE and not reader.is_incomplete
+    _print_json(selected, pieces, truncated=reader.is_truncated, is_complete=is_complete)
 
 
 def _print_json(
@@ -189,23 +178,26 @@ def _show_replicated_end(
 def _print_result(agent: AgentClientBase, selected: SelectedRun) -> None:
     """Say how a followed run has ended. Its result may arrive a moment after its output."""
     with suppress(LeaderError):
-        for _, _, run in _recent_runs(selected.job, _fetch_jobs(agent, selected.job, selected.election)):
-            if run.id == selected.run.id and run.state != RunState.RUNNING:
+        for _ in range(RESULT_POLLS):
+            runs = _recent_runs(selected.job, _fetch_jobs(agent, selected.job, selected.election))
+            run = next((it.run for it in runs if it.run.id == selected.run.id), selected.run)
+            if run.state != RunState.RUNNING:
                 print_note(describe_run(selected.job, run))
                 return
-    print_note(f"the run has ended: see `leader job runs {name_argument(selected.job)}`")
+            time.sleep(POLL_INTERVAL_S)
+    print_note(f"the output has ended; for the result, see `leader job runs {name_argument(selected.job)}`")
 
 
-def _explain_silence(jobs: Sequence[JobStatus], node: str, unlogged: str, *, is_running: bool = False) -> str:
+def _explain_silence(jobs: Sequence[JobStatus], node: str, page: OutputPage) -> str:
     """Return why a run on `node` left no output. Only a user who can read its line sees a file's name."""
-    if unlogged == UnloggedOutput.TERMINAL:
+    if page.unlogged == UnloggedOutput.TERMINAL:
         return "it wrote to a terminal, which is not logged"
     redirections = [output_redirections(job) for job in jobs]
     if targets := [target for found in redirections for target in found or ()]:
         return f"its crontab line redirects output to {' and '.join(targets)} on {node}"
-    if unlogged:
+    if page.unlogged:
         return f"it is redirected to a file or pipe on {node}, which is not logged"
-    silence = "it has printed nothing yet" if is_running else "it printed nothing"
+    silence = "it has printed nothing yet" if page.state == OutputState.RUNNING else "it printed nothing"
     return silence if redirections == [[]] else f"{silence}, or its command redirects the output"
 
 

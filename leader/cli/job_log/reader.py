@@ -42,11 +42,17 @@ class RunOutputReader:
         self.last_page = OutputPage(OutputState.MORE)
         self.is_truncated = False
         self.is_incomplete = False
+        self._has_output = False
         self._fetch = fetch
         self._follow = follow
 
+    @property
+    def is_silent(self) -> bool:
+        """Whether the run is known to have logged nothing so far."""
+        return not self._has_output and self.last_page.state in (OutputState.RUNNING, OutputState.COMPLETE)
+
     def pieces(self) -> Iterator[OutputPiece]:
-        """Yield the output of all attempts. An empty piece means that the reader is about to wait.
+        """Yield the output of all attempts. Each page yields a piece, which may be empty.
 
         Raises:
             OutputUnavailableError: the run's node has no output, or does not respond.
@@ -70,6 +76,7 @@ class RunOutputReader:
         while True:
             page = self.last_page = self._fetch_with_retries(attempt, position)
             data = _decode_data(page, position)
+            self._has_output |= bool(data or page.position or page.has_next_attempt)
             if omitted := page.position - position:
                 self.is_truncated = True
                 yield OutputPiece(attempt, escape_output(held))

@@ -116,8 +116,9 @@ async def test_output_without_its_end_is_incomplete_once_the_guard_has_given_up(
         async def states() -> list[str]:
             return [(await node.outputs.read(request(attempt=attempt))).state for attempt in (1, 2)]
 
-        node.outputs.on_claim(KEY, 0)
         node.running.add(KEY.id)
+        assert (await node.outputs.read(request())).state == "uploading"  # it is still being claimed
+        node.outputs.on_claim(KEY, 0)
         now_ms += DAY_MS
         await node.outputs.store(KEY, "root", OutputChunk(2, 0, b"retry"))
         assert await states() == ["uploading", "running"]

@@ -4,8 +4,9 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 
-from leader.base.durations import SECOND_MS
-from tests.virtual.accidents.workload import JOBS, last_due_ms
+from leader.base.clock import utc_iso
+from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.accidents.workload import JOBS
 
 RESULT_DELAY_MS = 5 * SECOND_MS
 NOT_STARTED_STATES = ("missed", "skipped", "disabled")
@@ -24,13 +25,11 @@ def _compare(cluster, name: str, rows: list[dict]) -> Iterator[str]:
     job = cluster.job(name)
     # A line without a guard, or with `is-leader`, has no tick and is not recorded.
     starts = {(start.tick_ms // SECOND_MS, start.node): start for start in job.starts if start.tick_ms}
-    started = {last_due_ms(name, start.tick_ms) for start in starts.values()}
-    absences = Counter(
-        last_due_ms(name, row["tick_ms"]) for row in rows if row["state"] in NOT_STARTED_STATES
-    )
-    for due_ms, count in absences.items():
-        if count > 1 or due_ms in started:
-            yield f"has a false or repeated miss or skip at {due_ms}"
+    started = {start.tick_ms // MINUTE_MS for start in starts.values()}
+    absences = Counter(row["tick_ms"] // MINUTE_MS for row in rows if row["state"] in NOT_STARTED_STATES)
+    for minute, count in absences.items():
+        if count > 1 or minute in started:
+            yield f"has a false or repeated miss or skip at {utc_iso(minute * MINUTE_MS)}"
     for row in (row for row in rows if row["state"] not in NOT_STARTED_STATES):
         start = starts.pop((row["tick_ms"] // SECOND_MS, row["node"]), None)
         if start is None:

@@ -1,0 +1,37 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1768355706300,1768356213630);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1768355761055,'again:default','438a96bb86399207685d2578acfb210b','failed','web1',1768355715300,3000,3,45000,2,'',1768355764055,1,1);
+INSERT INTO "runs" VALUES(1768355761055,'long:default','253c649d8de3da970d560394e3f2c264','done','web1',1768355715300,80000,0,45000,1,'',1768355841255,0,1);
+INSERT INTO "runs" VALUES(1768355761055,'slow:default','d6c8fb4e3cd910b4a24a2ad9bb30b2fb','stopped','web1',1768355715300,5000,75,45000,1,'time-limit',1768355766055,1,1);
+INSERT INTO "runs" VALUES(1768355821046,'long:default','skip-1','skipped','web1',0,0,0,45000,1,'',1768355821046,0,1);
+INSERT INTO "runs" VALUES(1768355821046,'off:default','skip-1','disabled','web1',0,0,0,45000,1,'',1768355821046,0,1);
+INSERT INTO "runs" VALUES(1768355881079,'lost:default','2e61353ca7390fde58a6a9f14c999e9a','missed','web1',0,0,0,45000,1,'',1768355933279,1,1);
+INSERT INTO "runs" VALUES(1768355881079,'sync:default','39fabe56eeee1c578865291dd8158d4a','missed','web1',0,0,0,45000,1,'',1768355933279,1,1);
+INSERT INTO "runs" VALUES(1768356061077,'sync:default','00d19cf5ab9f46369605831e9816676e','done','web1',1768355931966,1000,0,45000,1,'',1768356062277,0,1);
+INSERT INTO "runs" VALUES(1768356121120,'sync:default','aa2f1247ab49b2a2e84921999bdfe7b8','done','web1',1768355931966,1000,0,45000,1,'',1768356122320,0,1);
+INSERT INTO "runs" VALUES(1768356181030,'sync:default','594a5cb0208a9a46b9e1e09aaa5fed4d','done','web1',1768355931966,1000,0,45000,1,'',1768356182230,0,1);
+INSERT INTO "runs" VALUES(1768356210330,'sync:default','leader.manual-eb0d0851c04091ed1031886eea33e1ee','done','web1',1768355931966,1000,0,0,1,'',1768356211330,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('again:default',1,1,0);
+INSERT INTO "shares" VALUES('long:default',0,2,0);
+INSERT INTO "shares" VALUES('lost:default',1,1,0);
+INSERT INTO "shares" VALUES('off:default',0,1,0);
+INSERT INTO "shares" VALUES('slow:default',1,1,0);
+INSERT INTO "shares" VALUES('sync:default',0,4,1768356001047);
+INSERT INTO "shares" VALUES('sync:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
