@@ -43,7 +43,7 @@ def test_users_run_starts_late_as_that_user_after_the_majority_was_down(node: Ma
     """The agent's user cannot remove the stamp that keeps the launcher from starting it again."""
     node.do("useradd -m app; systemd-run --unit=test-cron cron -f")
     install_hourly_job(node, earliest_in_s=1800)
-    lead(node, '[jobs]\nusers = ["app"]\nkeep_output = true\n')
+    lead(node, '[jobs]\nusers = ["app"]\nkeep_output = true\nlog_output = true\n')
     until(lambda: node.succeeds("grep -q backup /var/lib/leader/starts-test.json"), "the job is known", 60)
     until(
         lambda: node.succeeds("leader status --safeguards | grep -E '^catch-up +on'"), "the safeguard is on"
@@ -64,6 +64,7 @@ def test_users_run_starts_late_as_that_user_after_the_majority_was_down(node: Ma
         return node.succeeds(f"test -e {STAMP} && leader job logs backup | grep -q 'disk full'")
 
     until(has_failed, "the late run fails", 180, poll_s=1)
+    until(lambda: "disk full" in node.run("leader job logs backup --run last", "app").output, "it is logged")
     assert node.do("cat /home/app/runs") == "app"
     assert not node.succeeds(f"rm -f {STAMP}", "leader")
     assert node.succeeds(f"test -e {STAMP}")
