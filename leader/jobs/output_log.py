@@ -13,11 +13,8 @@ from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
 from leader.errors import suppress
 from leader.jobs.output_relay import JobOutputRelay, is_marked_as_cron_output, upload_without_relay
-from leader.jobs.output_upload import END_MARKERS, OutputChunkSender, OutputUpload
+from leader.jobs.output_upload import END_MARKERS, EXIT_TIMEOUT_S, OutputChunkSender, OutputUpload
 from leader.model.output_chunks import OutputEnd, UnloggedOutput
-
-EXIT_TIMEOUT_S = 1
-"""How long an unfinished upload may delay the guard's exit."""
 
 
 class RunOutputLog:

@@ -19,6 +19,7 @@ from leader.model.output_chunks import (
     LOG_HEAD_BYTES,
     LOG_TAIL_BYTES,
     MAX_CHUNK_BYTES,
+    MAX_UPLOAD_PAUSE_S,
     UPLOAD_TIMEOUT_S,
     OutputEnd,
 )
@@ -26,8 +27,11 @@ from leader.model.output_chunks import (
 CHUNKS_PER_SECOND = 4
 """The rate limit while the command runs."""
 REQUEST_TIMEOUT_NS = 5 * SECOND_NS
-MEAN_RETRY_DELAY_S = 0.2
-MAX_PAUSE_S = 2
+EXIT_TIMEOUT_S = 1
+"""How long an unfinished upload may delay the guard's exit."""
+MIN_BACKOFF_S, MAX_BACKOFF_S = 0.25, 1.0
+PAUSE_FACTOR = 15
+"""An upload is in the agent's queue for a sixteenth of the time, so 500 uploads can share its 32 places."""
 DRAIN_POLL_S = 0.1
 END_MARKERS = {OutputEnd.ATTEMPT: b"\xfe", OutputEnd.RUN: b"\xff"}
 """The last byte on the control socket. The guard's messages precede it in UTF-8, which never has these."""
@@ -101,22 +105,32 @@ class OutputChunkSender:
         return status == OK
 
     def send_rest(self) -> None:
-        """Post all remaining chunks, with retries. Give up if none is stored for `UPLOAD_TIMEOUT_S`."""
-        has_retried = False
-        while not self.is_finished:
-            started_ns = now_ns()
-            deadline_ns = started_ns + UPLOAD_TIMEOUT_S * SECOND_NS
-            while not (self.send_chunk(deadline_ns) or self.is_finished):
-                if now_ns() >= deadline_ns:
-                    return
-                has_retried = True
-                time.sleep(MEAN_RETRY_DELAY_S * (0.5 + os.urandom(1)[0] / 255))
-            # When many jobs end together, the agent queues a few chunks and refuses the others. An upload
-            # that sent its next chunk at once would take the place that it has just freed, and the refused
-            # ones would time out. Exponential backoff would make their chances worse still. So it is the
-            # successful upload that pauses, for as long as its chunk took.
-            if has_retried and not self.is_finished:
-                time.sleep(min((now_ns() - started_ns) / SECOND_NS, MAX_PAUSE_S))
+        """Post all remaining chunks, unless one of them times out.
+
+        When many jobs end together, the agent queues 32 chunks and refuses the others. Retries alone do not
+        solve that. An upload that sends its next chunk at once takes the place that it has just freed, so
+        the refused ones time out. And if those retry faster, the agent spends its time on refusing them.
+
+        So an upload pauses after each chunk, for a multiple of its time in the queue. It begins at full
+        speed, because in a container it has only as long as the guard waits.
+        """
+        full_speed_until_ns = now_ns() + EXIT_TIMEOUT_S * SECOND_NS
+        while (request_s := self._send_with_retries()) is not None and not self.is_finished:
+            if now_ns() >= full_speed_until_ns:
+                time.sleep(min(PAUSE_FACTOR * request_s, MAX_UPLOAD_PAUSE_S))
+
+    def _send_with_retries(self) -> float | None:
+        """Post the next chunk. Return the seconds that its successful request took, or None without one."""
+        deadline_ns, backoff_s = now_ns() + UPLOAD_TIMEOUT_S * SECOND_NS, MIN_BACKOFF_S
+        while (started_ns := now_ns()) < deadline_ns:
+            if self.send_chunk(deadline_ns):
+                return (now_ns() - started_ns) / SECOND_NS
+            if self.is_finished:
+                break
+            jitter = 0.5 + os.urandom(1)[0] / 255
+            time.sleep(backoff_s * jitter)
+            backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
+        return None
 
     def _next_chunk(self) -> RequestFields | None:
         position, data = self.buffer.read_chunk(self._position)

@@ -19,7 +19,9 @@ LOG_HEAD_BYTES, LOG_TAIL_BYTES = 32 * 1024, 96 * 1024
 """How much of the beginning and of the end of each attempt's output is kept."""
 MAX_CHUNK_BYTES = 8192
 UPLOAD_TIMEOUT_S = 10
-"""After an attempt has ended, its upload is given up once no chunk was stored for this long."""
+"""After an attempt has ended, its upload is given up if a chunk is not stored within this time."""
+MAX_UPLOAD_PAUSE_S = 8
+"""The longest pause between two such chunks, which relieves a busy agent."""
 
 
 class OutputEnd:

@@ -92,17 +92,22 @@ def test_upload_is_given_up_if_no_chunk_is_stored(simulation):
     """Otherwise relays would accumulate while the disk hangs."""
     simulation.respond = lambda: 503
     simulation.run(b"text")
-    assert UPLOAD_TIMEOUT_S <= simulation.now_s < UPLOAD_TIMEOUT_S + 1
+    assert UPLOAD_TIMEOUT_S <= simulation.now_s < UPLOAD_TIMEOUT_S + 2
+    assert len(simulation.requests) < 25
 
 
-def test_upload_to_a_busy_agent_pauses_after_each_chunk_and_outlasts_the_timeout(simulation):
-    """The timeout applies to each chunk."""
-    simulation.respond = lambda: 503 if len(simulation.requests) % 30 else 200
+def test_upload_to_a_slow_agent_pauses_after_its_first_second_and_outlasts_the_timeout(simulation):
+    """A pause is a multiple of the request's time, up to a max. The timeout applies to each chunk."""
+    durations_s = iter([0.75, 0.25, 2, 0.25])
+
+    def respond():
+        simulation.now_s += next(durations_s)
+        return 200
+
+    simulation.respond = respond
     simulation.run(bytes(4 * MAX_CHUNK_BYTES))
-    assert [request.end for request in simulation.requests[29::30]] == [None, None, None, "run"]
-    assert simulation.requests[30].at_s - simulation.requests[29].at_s == pytest.approx(
-        output_upload.MAX_PAUSE_S
-    )
+    assert [request.at_s for request in simulation.requests] == [0, 0.75, 4.75, 14.75]
+    assert (simulation.requests[-1].end, simulation.now_s) == ("run", 15)
 
 
 def test_output_is_uploaded_at_the_end_if_no_thread_can_start(simulation, monkeypatch):
