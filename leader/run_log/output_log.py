@@ -18,7 +18,7 @@ from leader.base.validators import require_int, require_name, require_string, re
 from leader.config.model import Config
 from leader.jobs.options import MAX_RETRIES
 from leader.model.job_history import JobHistory
-from leader.model.output_chunks import UPLOAD_TIMEOUT_S
+from leader.model.output_chunks import MAX_UPLOAD_PAUSE_S, UPLOAD_TIMEOUT_S
 from leader.model.run_log import OutputPage, OutputState
 from leader.model.runs import RunState
 from leader.run_log import output_table
@@ -35,7 +35,7 @@ MAX_WAITING_UPLOADS = 32
 """Without a limit, uploads to a slow disk would take the request slots that `leader pause` needs."""
 WRITE_DELAY_S = 0.2
 """A claim is written slightly later, so that it does not compete with the start of its job."""
-UPLOAD_GRACE_MS = (UPLOAD_TIMEOUT_S + 2) * SECOND_MS
+UPLOAD_GRACE_MS = (MAX_UPLOAD_PAUSE_S + UPLOAD_TIMEOUT_S + 2) * SECOND_MS
 GRANT_GRACE_MS = 3 * SECOND_MS
 EXPIRY_INTERVAL_MS = HOUR_MS
 

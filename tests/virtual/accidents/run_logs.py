@@ -9,13 +9,23 @@ from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.workload import JOBS
 
 RESULT_DELAY_MS = 5 * SECOND_MS
+SETTLED_AGE_MS = 3 * MINUTE_MS
 NOT_STARTED_STATES = ("missed", "skipped", "disabled")
 
 
 def run_log_faults(cluster) -> Iterator[str]:
     """Yield each start that a node does not list, each row without a start, and each wrong result."""
+    settled_ms, complete_logs = cluster.wall_ms() - SETTLED_AGE_MS, []
     for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
-        rows = json.loads(machine.output_of("leader job runs --json --limit 0"))["runs"]
+        listing = json.loads(machine.output_of("leader job runs --json --limit 0"))
+        rows = listing["runs"]
+        if not any(gap["since_ms"] for gap in listing["gaps"]):
+            complete_logs.append([row for row in rows if row["started_ms"] < settled_ms])
+            if complete_logs[-1] != complete_logs[0]:
+                yield f"the log of {machine} differs from another, although neither has a gap"
+        # Misses that are recorded together can push each other out of the history before any node sees them.
+        elif not any(row["state"] == "missed" for row in rows):
+            yield f"the log of {machine} has a gap"
         for name in JOBS:
             faults = _compare(cluster, name, [row for row in rows if row["job"] == name])
             yield from (f"the log of {machine}: {name} {fault}" for fault in faults)
