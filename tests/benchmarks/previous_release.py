@@ -66,17 +66,19 @@ def main() -> int:
     return exit_code()
 
 
-def install_versions(directory: Path) -> tuple[Release, Release]:
-    """Install this checkout and the latest release, and return them in that order."""
-    old, new = install_release(directory, RELEASES[-1]), Release(PROJECT, install(directory / "new"))
+def install_versions(directory: Path, release: str = RELEASES[-1]) -> tuple[Release, Release]:
+    """Install this checkout and a release, and return them in that order."""
+    old, new = install_release(directory, release), Release(PROJECT, install(directory / "new"))
     shutil.copy(old.library / "dependencies.pth", new.library)
     return new, old
 
 
-def create_cluster(stack: ExitStack, release: Release) -> Cluster:
-    """Start servers, and two agents of one version."""
+def create_cluster(stack: ExitStack, release: Release, more: str = "") -> Cluster:
+    """Start servers, and two agents of one version. `more` extends their configuration."""
     quorum = stack.enter_context(quorum_of(3))
-    cluster = Cluster(stack.enter_context(short_directory()), Settings(quorum.urls, "4s"), "ab", quorum)
+    cluster = Cluster(
+        stack.enter_context(short_directory()), Settings(quorum.urls, "4s", more=more), "ab", quorum
+    )
     for node in cluster.nodes.values():
         node.program = release.command
     return stack.enter_context(cluster)
@@ -88,6 +90,8 @@ def compare(
     nodes: Sequence[Node],
     rounds: int,
     max_ratio: float | None = MAX_RATIO,
+    *,
+    release: str = RELEASES[-1],
 ) -> None:
     """Measure this version's node and the release's in turns, and report the medians."""
     orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first
@@ -97,9 +101,7 @@ def compare(
         Figure("time ratio", median(new.wall_s / old.wall_s for new, old in pairs), "times", most=max_ratio),
         Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in pairs), "times"),
     )
-    report_row(
-        f"{case}, against the release", OWN, figures, f"medians of {rounds} rounds; release {RELEASES[-1]}"
-    )
+    report_row(f"{case}, against the release", OWN, figures, f"medians of {rounds} rounds; release {release}")
 
 
 def read_clocks(node: Node) -> Sample:
