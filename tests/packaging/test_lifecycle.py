@@ -11,6 +11,7 @@ from tests.e2e.released import RELEASES_WITH_RECORDS, VERSIONS
 from tests.packaging.installed import FILE, INSTALLER, term
 from tests.packaging.machine import SHARED, Machine, machine
 from tests.packaging.released import REASSEMBLED_RELEASE, build_released_package
+from tests.support.node import PROJECT
 from tests.support.polling import until
 
 pytestmark = [
@@ -160,6 +161,41 @@ def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
         assert_launcher_is_silent(host)
         assert "no such table" in host.do("leader job logs backup")
         assert host.do("leader once backup --gap 1ms -- echo ran 2>/dev/null") == "", "the job is disabled"
+
+
+def log_a_run(host: Machine, job: str) -> None:
+    """Run a job, and check that its output is logged."""
+    host.do(f"leader once {job} -- echo s3cret 2>&1")
+    assert host.do(f"leader job logs {job} --run last") == "s3cret"
+
+
+def test_documented_downgrade_and_purge_delete_the_logged_output(
+    host: Machine, deb: Path, tmp_path: Path
+) -> None:
+    """The term and the list of runs survive the way to version 0.5 and back, and logging stays off."""
+    released, step = build_released_package("8675ac3c", deb, tmp_path), "leader config unset jobs.log_output"
+    assert f"`{step}`" in (PROJECT / "leader/manual/guide/install.md").read_text()
+    list_files = "find /var/lib -path '/var/lib/leader/*.db*' -printf '%f\\n'"
+    install(host, deb)
+    host.do("leader setup 10.0.0.11")
+    wait_for_leader(host)
+    log_a_run(host, "first")
+    before = term(host)
+
+    host.do(step)
+    for job, package, version in (("second", released, "0.5.0"), ("third", deb, __version__)):
+        install(host, package)
+        wait_for_leader(host, version)
+        host.do(f"leader once {job} -- echo s3cret 2>&1")
+        assert term(host) == before
+        assert "output-" not in host.do(list_files)
+    assert {"first", "second", "third"} <= set(host.do("leader job runs").split())
+
+    host.do("leader config set jobs.log_output true")
+    log_a_run(host, "fourth")
+    assert {"runs-prod.db", "output-prod.db"} <= set(host.do(list_files).split())
+    host.do("dpkg --purge leader")
+    assert host.do(list_files) == ""
 
 
 @pytest.mark.parametrize(
