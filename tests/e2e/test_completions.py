@@ -94,6 +94,7 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
         ("leader config ", {"check", "show", "set", "unset", "init", "test-alert"}),
         ("leader config set jobs.u", {"jobs.users"}),
         ("leader config init --f", {"--force"}),
+        ("leader job run --ss", {"--ssh"}),
         ("leader once report --ov", {"--overlap"}),
         ("leader once report --overlap ", {"allow", "skip"}),
         ("leader agent --log ", {"text", "json"}),

@@ -111,3 +111,13 @@ def test_second_dev_agent_without_node_name_exits_75_with_remedy(environment: di
         done = run(["leader", "agent", "--dev"], environment)
     assert done.code == 75
     assert done.stderr.endswith("or give this one another directory; each --node has one of its own\n")
+
+
+def test_dev_agent_logs_the_output_of_a_successful_run(environment: dict[str, str]) -> None:
+    """It has no configuration file in which to turn that on."""
+    with agent("leader agent --dev", environment, Path(environment["HOME"], "log")) as process:
+        until(lambda: exit_code("leader is-leader", environment) == 0, "the agent leads")
+        assert exit_code("leader once greet -- echo hello 2>&1", environment) == 0
+        assert exit_code("leader job logs greet --run last | grep -x hello", environment) == 0
+        process.send_signal(signal.SIGINT)
+        process.wait(WAIT_TIMEOUT_S)

@@ -7,6 +7,7 @@ import pytest
 
 from leader.base.snapshot import LeadershipStatus
 from leader.cli import job_run
+from leader.cron.execution.ssh_run import SshProcess
 from leader.errors import Refused, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
@@ -109,3 +110,12 @@ def test_failed_ssh_is_explained_and_not_retried(run_on_follower, tmp_path, capf
     assert run_on_follower() == 255
     destination, error, advice = capfd.readouterr().err.splitlines()
     assert ("admin@b" in destination, error, "may have started" in advice) == (True, "lost", True)
+
+
+def test_ctrl_c_during_the_login_ends_ssh(tmp_path, monkeypatch):
+    """A typed Ctrl-C would be lost, and the job would start afterwards."""
+    write_program(tmp_path / "ssh", "exec /usr/bin/head -c 1")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    ssh = SshProcess("b", "true", is_interactive=False)
+    ssh.handle_signal(signal.SIGINT, None)
+    assert ssh.wait() == 255
