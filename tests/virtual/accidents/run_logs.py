@@ -4,17 +4,28 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 
-from leader.base.durations import SECOND_MS
-from tests.virtual.accidents.workload import JOBS, last_due_ms
+from leader.base.clock import utc_iso
+from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.accidents.workload import JOBS
 
 RESULT_DELAY_MS = 5 * SECOND_MS
+SETTLED_AGE_MS = 3 * MINUTE_MS
 NOT_STARTED_STATES = ("missed", "skipped", "disabled")
 
 
 def run_log_faults(cluster) -> Iterator[str]:
     """Yield each start that a node does not list, each row without a start, and each wrong result."""
+    settled_ms, complete_logs = cluster.wall_ms() - SETTLED_AGE_MS, []
     for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
-        rows = json.loads(machine.output_of("leader job runs --json --limit 0"))["runs"]
+        listing = json.loads(machine.output_of("leader job runs --json --limit 0"))
+        rows = listing["runs"]
+        if not any(gap["since_ms"] for gap in listing["gaps"]):
+            complete_logs.append([row for row in rows if row["started_ms"] < settled_ms])
+            if complete_logs[-1] != complete_logs[0]:
+                yield f"the log of {machine} differs from another, although neither has a gap"
+        # Misses that are recorded together can push each other out of the history before any node sees them.
+        elif not any(row["state"] == "missed" for row in rows):
+            yield f"the log of {machine} has a gap"
         for name in JOBS:
             faults = _compare(cluster, name, [row for row in rows if row["job"] == name])
             yield from (f"the log of {machine}: {name} {fault}" for fault in faults)
@@ -24,13 +35,11 @@ def _compare(cluster, name: str, rows: list[dict]) -> Iterator[str]:
     job = cluster.job(name)
     # A line without a guard, or with `is-leader`, has no tick and is not recorded.
     starts = {(start.tick_ms // SECOND_MS, start.node): start for start in job.starts if start.tick_ms}
-    started = {last_due_ms(name, start.tick_ms) for start in starts.values()}
-    absences = Counter(
-        last_due_ms(name, row["tick_ms"]) for row in rows if row["state"] in NOT_STARTED_STATES
-    )
-    for due_ms, count in absences.items():
-        if count > 1 or due_ms in started:
-            yield f"has a false or repeated miss or skip at {due_ms}"
+    started = {start.tick_ms // MINUTE_MS for start in starts.values()}
+    absences = Counter(row["tick_ms"] // MINUTE_MS for row in rows if row["state"] in NOT_STARTED_STATES)
+    for minute, count in absences.items():
+        if count > 1 or minute in started:
+            yield f"has a false or repeated miss or skip at {utc_iso(minute * MINUTE_MS)}"
     for row in (row for row in rows if row["state"] not in NOT_STARTED_STATES):
         start = starts.pop((row["tick_ms"] // SECOND_MS, row["node"]), None)
         if start is None:
