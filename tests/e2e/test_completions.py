@@ -103,7 +103,7 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
         ("leader once x --election d", {"default"}),
         ("leader step-down --to w", {"web-1"}),
         ("leader forget ", {"web-1"}),
-        ("leader job ", {"logs", "run", "stop", "disable", "enable", "clear", "catch-up"}),
+        ("leader job ", {"logs", "run", "runs", "stop", "disable", "enable", "clear", "catch-up"}),
         ("leader job logs ", {"nightly"}),
         ("leader pause --reason ", set()),
     ],
