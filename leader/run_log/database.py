@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
 from leader.base import clock
 from leader.base.durations import SECOND_NS
@@ -50,6 +50,11 @@ class LogBusyError(LogUnavailableError):
     """The log may be usable again in a moment."""
 
 
+class _FileState(NamedTuple):
+    inode: int
+    size: int
+
+
 class LogDatabase:
     """Run transactions one at a time. A damaged file is set aside, and a newer one is left alone."""
 
@@ -60,6 +65,9 @@ class LogDatabase:
         self._schema = schema
         self._connection: Connection | None = None
         self._connection_lock = threading.Lock()
+        self._wal_path = Path(f"{path}-wal")
+        self._file_states: dict[Path, _FileState] = {}
+        """How the last transaction has left the files."""
         self._is_closed = False
         self._turn = asyncio.Lock()
         self._transaction: asyncio.Future[Any] | None = None
@@ -129,6 +137,7 @@ class LogDatabase:
         with self._connection_lock:
             if self._is_closed:
                 raise LogBusyError("the run log restarts")
+            self._require_unchanged_files()
             if needs_space or not self.path.exists():
                 self._require_space()
             try:
@@ -144,6 +153,30 @@ class LogDatabase:
                     raise LogUnavailableError(f"{self.path} cannot be used: {error}") from None
                 self._set_aside()
                 raise LogBusyError(f"{self.path} was damaged, and is set aside") from error
+            finally:
+                self._file_states = self._read_file_states()
+
+    def _require_unchanged_files(self) -> None:
+        """Disconnect if someone has deleted, replaced or truncated a file, for example to free up space.
+
+        SQLite does not notice that, because it holds an exclusive lock and trusts its cache. It would keep
+        writing to the old file, and the next reload would lose all of that. Reconnecting silently is not
+        enough either: the caller must learn that its earlier rows are gone.
+        """
+        states = self._read_file_states()
+        if self._connection is not None and (states != self._file_states or self.path not in states):
+            self._disconnect()
+            # SQLite leaves it behind if its database was replaced, and would apply it to the new one.
+            self._wal_path.unlink(missing_ok=True)
+            raise LogBusyError(f"{self.path} was deleted or changed by another program, and is reopened")
+
+    def _read_file_states(self) -> dict[Path, _FileState]:
+        states = {}
+        for path in (self.path, self._wal_path):
+            with suppress(FileNotFoundError):
+                status = path.stat()
+                states[path] = _FileState(status.st_ino, status.st_size)
+        return states
 
     def _require_space(self) -> None:
         directory = self.path.parent
@@ -169,7 +202,7 @@ class LogDatabase:
             connection.close()
 
     def _set_aside(self) -> None:
-        Path(f"{self.path}-wal").unlink(missing_ok=True)
+        self._wal_path.unlink(missing_ok=True)
         self.path.replace(f"{self.path}{DAMAGED_SUFFIX}")
 
 
