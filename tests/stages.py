@@ -67,6 +67,7 @@ PROCESS = [
     # Signals and reloads.
     "integration/test_agent_process.py",
     "integration/test_agent_reload.py",
+    "integration/test_run_log_follow.py",
     # The guards and the library.
     "e2e/test_is_leader_faults.py",
     "e2e/test_is_leader_shell.py",
@@ -93,6 +94,7 @@ PROCESS = [
     # What may run as root, and what other users may do.
     "integration/test_links.py",
     "integration/test_route_permissions.py",
+    "integration/test_run_log_users.py",
     "integration/test_socket_rights.py",
     "packaging/test_catch_up_service.py",
     "packaging/test_hardening.py",

@@ -43,6 +43,8 @@ class Constraint:
     """Whether the agents trust the system's certificates instead of a CA file."""
     jobs: int = 10
     runs_per_job: int = 1
+    more_settings: str = ""
+    """TOML to append to each agent's configuration."""
 
 
 class Traffic(NamedTuple):
@@ -104,7 +106,7 @@ def constrained_cluster(constraint: Constraint) -> Iterator[ConstrainedCluster]:
             wire = Wire()
             for link in links:
                 link.share(wire)
-        more = quorum.settings(system_trust=constraint.system_trust)
+        more = quorum.settings(system_trust=constraint.system_trust) + constraint.more_settings
         settings = Settings([tls_url(link.port) for link in links], f"{constraint.lease_s}s", more=more)
         cluster = Cluster(directory, settings, names="")
         stack.callback(cluster.__exit__, Exception)  # a hand-over on these links would only take time
