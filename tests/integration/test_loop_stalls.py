@@ -10,6 +10,7 @@ import http.client
 import json
 import socket
 import time
+from base64 import b64encode
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, closing
@@ -30,7 +31,10 @@ from leader.base.steps import run_at_once
 from leader.catch_up import owed_lines
 from leader.config.load import from_document
 from leader.election.shutdown import ShutdownPlan
-from leader.model.runs import RunState
+from leader.model.gap import MANUAL_NONCE_PREFIX
+from leader.model.output_chunks import MAX_CHUNK_BYTES
+from leader.model.run_log import MAX_LISTED_RUNS
+from leader.model.runs import MAX_STORED_RUNS, RunState
 from leader.redis_client.factory import make_instances
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
@@ -51,10 +55,18 @@ MAX_PERIODIC_SHARE = 0.8
 """It is higher because a periodic check cannot be measured again."""
 MEASUREMENTS = 3
 """A busy sibling of the CPU core can inflate one measurement, but not make it too low."""
-PERIODIC_TASKS = ("alerts", "notification", "catch_up")
+PERIODIC_TASKS = ("alerts", "notification", "catch_up", "run_log")
 JOB = job_name(7)
 VARIANTS = (f"/?job={JOB}", "/v1/problems?refresh", "/v1/safeguards?if-paused")
-MISSPELT_JOB = "/v1/job-status/billing-exprot-7"
+LONGEST_RUN_LIST = "/v1/runs?limit=0"
+RUN_ID = f"{MANUAL_NONCE_PREFIX}1"
+OUTPUT_REQUESTS = {
+    f"/v1/jobs/{JOB}/start": {"nonce": RUN_ID, "sends_output": True},
+    f"/v1/jobs/{JOB}/output": {"nonce": RUN_ID, "data": b64encode(bytes(MAX_CHUNK_BYTES)).decode()},
+    f"/v1/runs/{JOB}/output": {"id": RUN_ID, "node": "a"},
+}
+"""With an empty body, these routes would refuse the request before doing any work."""
+MISSPELT_JOB = "billing-exprot-7"
 _is_server: ContextVar[bool] = ContextVar("is_server", default=False)
 
 
@@ -105,7 +117,7 @@ async def full_agent(path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
         document = {
             "cluster": CLUSTER,
             "quorum": {"instances": list(quorum.urls), "lease": "60s"},
-            "jobs": {"on_trouble": ["true"]},
+            "jobs": {"on_trouble": ["true"], "keep_output": True, "log_output": True},
             "elections": {"default": {"follow_cron": False}},
         }
         config = from_document(document, "leader.toml", node="a")
@@ -127,13 +139,13 @@ async def full_agent(path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
             await running
 
 
-def send(path: Path, method: str, target: str) -> tuple[int, bytes]:
+def send(path: Path, method: str, target: str, body: object) -> tuple[int, bytes]:
     """Return a response's status and its body, or the first line of a stream."""
     with closing(http.client.HTTPConnection("leader")) as connection:
         connection.sock = socket.socket(socket.AF_UNIX)
         connection.sock.settimeout(TIMEOUT_S)
         connection.sock.connect(str(path))
-        connection.request(method, target, b"{}" if method == "POST" else None)
+        connection.request(method, target, json.dumps(body) if method == "POST" else None)
         with connection.getresponse() as response:
             return response.status, response.readline() if response.chunked else response.read()
 
@@ -156,15 +168,18 @@ async def test_no_route_or_periodic_check_blocks_the_event_loop(
                 lambda: len(run_at_once(agent.features.catch_up.require().missed_runs())) > 0, TIMEOUT_S
             )
             await eventually(lambda: bool(meter.max_s["notification"]), TIMEOUT_S)
+            # The log's own task must read the histories, since a request's first measurement may not count.
+            recorder = agent.features.run_log.require()._recorder
+            await eventually(lambda: len(recorder._seen) == MAX_JOBS, TIMEOUT_S)
             reference_s = unsliced_status_s(agent)
 
-            async def check(method: str, *targets: str) -> list[tuple[int, bytes]]:
+            async def check(method: str, *targets: str, **body: object) -> list[tuple[int, bytes]]:
                 """Send the requests at the same time, and assert that they stay within the limit."""
                 nonlocal reference_s
                 for _ in range(MEASUREMENTS):
                     meter.max_s["server"] = 0
                     responses = await asyncio.gather(
-                        *(asyncio.to_thread(send, path, method, t) for t in targets)
+                        *(asyncio.to_thread(send, path, method, t, body) for t in targets)
                     )
                     if (cpu_s := meter.max_s["server"]) < MAX_ROUTE_SHARE * reference_s:
                         break
@@ -178,13 +193,18 @@ async def test_no_route_or_periodic_check_blocks_the_event_loop(
                 return [p.replace("+", "").format(election="default", job=JOB, node="b") for p in patterns]
 
             bodies = {}
-            for target in (*targets("GET"), *VARIANTS):
+            for target in (*targets("GET"), *VARIANTS, LONGEST_RUN_LIST):
                 ((status, bodies[target]),) = await check("GET", target)
                 assert status == 200, target
             assert len(json.loads(bodies["/v1/status"])["jobs"]) == MAX_JOBS
             assert len(json.loads(bodies["/v1/problems"])["problems"]) >= MAX_JOBS
             assert len(json.loads(bodies["/v1/catch-up"])["missed_runs"]) == MAX_LINES
-            assert JOB.encode() in (await check("GET", MISSPELT_JOB))[0][1]
+            assert len(json.loads(bodies[LONGEST_RUN_LIST])["runs"]) == MAX_LISTED_RUNS
+            assert len(json.loads(bodies[f"/v1/runs/{JOB}"])["runs"]) >= MAX_STORED_RUNS
+            for route in ("job-status", "runs"):
+                assert JOB.encode() in (await check("GET", f"/v1/{route}/{MISSPELT_JOB}"))[0][1]
+            for target, body in OUTPUT_REQUESTS.items():
+                assert (await check("POST", target, **body))[0][0] == 200, target
             await check("GET", "/metrics", "/metrics", "/v1/events", "/v1/status", "/")
 
             # Without the alerts, the page derives the problems itself.
