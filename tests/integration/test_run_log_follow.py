@@ -124,11 +124,14 @@ def test_follow_prints_each_line_once_when_its_redis_server_fails(cluster: Clust
     cluster.quorum.restart(index, keep_data=False)
 
 
-def test_follow_ends_with_one_sentence_when_the_node_of_the_job_dies(cluster: Cluster) -> None:
-    """It first waits for as long as a restart may take."""
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["crash", "power-cut"])
+def test_follow_ends_with_one_sentence_when_the_node_of_the_job_dies(
+    cluster: Cluster, fault: signal.Signals
+) -> None:
+    """After a power cut, the servers still count the node as a subscriber."""
     leader, follower = cluster.nodes.values()
     with followed_job(leader, follower) as job:
-        leader.kill()
+        leader.signal(fault)
         job.guard.kill()
         result = job.wait_for_reader()
     assert (result.code, result.output, result.stderr.count("\n")) == (1, "", 1), result
