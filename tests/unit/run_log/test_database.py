@@ -11,10 +11,12 @@ from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 
 def insert(db) -> None:
+    """Add a row."""
     db.execute("INSERT INTO rows VALUES(1)")
 
 
 def count(db) -> int:
+    """Return the number of rows."""
     return db.execute("SELECT count(*) FROM rows").fetchone()[0]
 
 
@@ -44,6 +46,7 @@ def replace_with_copy(path: Path) -> None:
     ],
 )
 async def test_change_by_another_program_is_reported_once_and_later_rows_persist(file, change, kept_rows):
+    """The error tells the caller that earlier rows may be gone."""
     change(file.path)
     with pytest.raises(LogBusyError, match="changed by another program"):
         await file.call(insert)
@@ -53,21 +56,24 @@ async def test_change_by_another_program_is_reported_once_and_later_rows_persist
 
 
 async def test_deletion_during_a_transaction_is_reported_by_the_next(file):
+    """The files do not change between the two."""
     await file.call(lambda _db: file.path.unlink())
     with pytest.raises(LogBusyError, match="was deleted"):
         await file.call(count)
 
 
 async def test_damaged_file_is_set_aside(file):
+    """An empty one takes its place."""
     file._disconnect()
     file.path.write_text("no database")
     with pytest.raises(LogBusyError, match="was damaged"):
         await file.call(count)
     assert await file.call(count) == 0
-    assert Path(f"{file.path}.damaged").read_text() == "no database"
+    assert file.path.with_suffix(".db.damaged").read_text() == "no database"
 
 
 async def test_low_disk_space_stops_writes_but_not_reads(file, monkeypatch):
+    """Only a successful write clears the problem."""
     with monkeypatch.context() as patch:
         patch.setattr(database, "MIN_FREE_MIB", 2**40)
         with pytest.raises(LogUnavailableError, match="logging has stopped"):
@@ -79,6 +85,7 @@ async def test_low_disk_space_stops_writes_but_not_reads(file, monkeypatch):
 
 
 async def test_hung_transaction_times_out_and_none_queues_behind_it(file, monkeypatch):
+    """The refused write never happens."""
     released = threading.Event()
     with monkeypatch.context() as patch:
         patch.setattr(database, "TIMEOUT_S", 0)
