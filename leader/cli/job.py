@@ -12,8 +12,9 @@ from leader.base.durations import MILLISECOND_NS
 from leader.cli.catch_up import catch_up_missed_runs
 from leader.cli.control import CONTROL_TIMEOUT, SocketOption, TimeoutOption, make_client, parse_for_option
 from leader.cli.job_log.logs import show_last_failure, show_run_output
-from leader.cli.job_log.runs import parse_limit, parse_period, show_runs
-from leader.cli.job_run import print_note, run_job
+from leader.cli.job_log.runs import LISTING_TIMEOUT, require_job_name
+from leader.cli.job_run import run_job
+from leader.cli.output import print_note
 from leader.cron.job_lines import job_line_text
 from leader.errors import Refused, UsageError
 from leader.jobs.line_name import looks_generated
@@ -27,14 +28,8 @@ job = typer.Typer(rich_markup_mode=None)
 STOP_POLL_S = 0.2
 
 
-def _require_name(name: str) -> str:
-    if not name or "/" in name:
-        raise UsageError(f"there is no job {name!r}: see `leader jobs`")
-    return name
-
-
 JobArgument = Annotated[
-    str, typer.Argument(help="The job's name, from `leader jobs`.", metavar="JOB", callback=_require_name)
+    str, typer.Argument(help="The job's name, from `leader jobs`.", metavar="JOB", callback=require_job_name)
 ]
 ElectionOption = Annotated[
     str | None,
@@ -71,21 +66,14 @@ def runs(  # noqa: PLR0913, PLR0917 - one for each option
     ),
     as_json: bool = typer.Option(False, "--json", help="Print JSON."),
     socket: SocketOption = "",
-    timeout: TimeoutOption = CONTROL_TIMEOUT,
+    timeout: TimeoutOption = LISTING_TIMEOUT,
 ) -> None:
     """List the past runs on all nodes, newest first, including missed and skipped ones.
 
     Each row begins with the ID that `leader job logs --run` takes. If runs may be missing, a note on
     standard error says why.
     """
-    filters = parse_period(since, day) | {"failed": int(failed)}
-    show_runs(
-        make_client(socket, timeout),
-        name and _require_name(name),
-        filters,
-        parse_limit(limit),
-        as_json=as_json,
-    )
+    raise NotImplementedError  # declared only for help and completions: see QUICK in `main.py`
 
 
 @job.command(short_help="Print the output of a run, or follow it.")

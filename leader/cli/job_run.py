@@ -2,14 +2,14 @@
 
 import os
 import shlex
-import sys
 
 from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
 from leader.base.clock import utc_iso
-from leader.base.sanitize import name_argument, printable
+from leader.base.sanitize import name_argument
 from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import LeadershipStatus
+from leader.cli.output import print_note
 from leader.cron.execution.manual_run import run_line
 from leader.cron.execution.ssh_run import (
     SSH_FAILED,
@@ -75,11 +75,6 @@ def describe_run(name: str, run: JobRunSummary) -> str:
     code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""
     duration = "" if run.duration_ms is None else f" after {short_duration(run.duration_ms)}"
     return f"{name} {verb} on {run.node}{code}{duration} (started {utc_iso(run.started_ms)})"
-
-
-def print_note(message: str) -> None:
-    """Print a message on standard error, which keeps it apart from a job's output."""
-    print(f"leader: {printable(message)}", file=sys.stderr, flush=True)
 
 
 def _select_job(jobs: tuple[JobStatus, ...], name: str, election: str | None) -> JobStatus:

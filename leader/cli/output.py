@@ -4,6 +4,7 @@ import json
 import os
 import sys
 
+from leader.base.sanitize import printable
 from leader.tui.table import OutputPart, format_plain
 
 
@@ -31,3 +32,8 @@ def is_coloured() -> bool:
 def show_json(document: object) -> None:
     """Print a document as indented JSON."""
     print(json.dumps(document, indent=2))
+
+
+def print_note(message: str) -> None:
+    """Print a message on standard error, which keeps it apart from a job's output."""
+    print(f"leader: {printable(message)}", file=sys.stderr, flush=True)

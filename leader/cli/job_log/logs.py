@@ -19,7 +19,8 @@ from leader.api.job_control import (
 from leader.api.queries import AgentClientBase
 from leader.base.sanitize import is_valid_name, name_argument
 from leader.cli.job_log.reader import POLL_INTERVAL_S, OutputPiece, OutputUnavailableError, RunOutputReader
-from leader.cli.job_run import describe_run, print_note
+from leader.cli.job_run import describe_run
+from leader.cli.output import print_note
 from leader.cron.job_lines import output_redirections
 from leader.errors import LeaderError, Refused, UsageError
 from leader.model.gap import MAX_OUTPUT_BYTES

@@ -1,4 +1,4 @@
-"""`leader job runs`: the filters, and the listing with its notes."""
+"""`leader job runs`: its arguments, and the listing with its notes."""
 
 import sys
 from contextlib import suppress
@@ -6,18 +6,54 @@ from dataclasses import asdict, replace
 from datetime import date, datetime, time, timedelta
 
 from leader.api.job_control import UnknownJobError, fetch_job_status, fetch_runs
-from leader.api.queries import AgentClientBase
+from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
 from leader.base.clock import wall_ms
 from leader.base.durations import SECOND_MS, parse_duration_ms
-from leader.cli.job_run import print_note
-from leader.cli.output import show, show_json
+from leader.cli.output import print_note, show, show_json
 from leader.errors import UsageError
+from leader.jobs.options import parse_arguments
 from leader.model.inventory import CronGuardCommand
-from leader.model.run_log import MAX_LISTED_RUNS, RunListing
+from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
 from leader.tui.logged_runs import listing_notes, logged_run_table
 
 MAX_LIMIT = 500_000
 """All that a log can hold."""
+LISTING_TIMEOUT = "10s"
+WITH_VALUE = "--since", "--on", "--limit", "--socket", "--timeout"
+FLAGS = "--failed", "--json"
+
+
+def main(arguments: list[str]) -> int | None:
+    """Run `leader job runs`; return the exit code, or None for `--help` and for other subcommands.
+
+    Raises:
+        UsageError: The arguments are invalid.
+    """
+    match arguments:
+        case [_, "runs", *rest] | [_, "--", "runs", *rest]:
+            parsed = parse_arguments(rest, WITH_VALUE, FLAGS, "`leader job runs --help`")
+        case _:
+            return None
+    if parsed is None:
+        return None
+    name, *extra = [*parsed.positionals, *parsed.command] or [""]
+    if extra:
+        raise UsageError(f"job runs takes one job, not {extra[0]!r} as well: see `leader job runs --help`")
+    values = parsed.values
+    filters = parse_period(values.get("--since"), values.get("--on")) | {"failed": int("--failed" in values)}
+    limit = parse_limit(values.get("--limit", str(DEFAULT_LISTED_RUNS)))
+    values.setdefault("--timeout", LISTING_TIMEOUT)
+    timeout_s = (parsed.milliseconds("--timeout") or 0) / SECOND_MS
+    agent = ReadOnlyAgentClient(values.get("--socket") or None, timeout_s)
+    show_runs(agent, name and require_job_name(name), filters, limit, as_json="--json" in values)
+    return 0
+
+
+def require_job_name(name: str) -> str:
+    """Return the argument of a `leader job` command, or raise `UsageError` if no route can take it."""
+    if not name or "/" in name:
+        raise UsageError(f"there is no job {name!r}: see `leader jobs`")
+    return name
 
 
 def parse_period(since: str | None, day: str | None) -> dict[str, object]:
