@@ -14,7 +14,7 @@ from leader.run_log.coverage import Period, gaps_before, parts_within, union
 from leader.run_log.database import Connection, LogUnavailableError
 from leader.run_log.logged_run import END_OF_LOG, LoggedRun, RowKey, decode_row_key
 from leader.run_log.peers import PAGE_BYTES, Content, PeerChannel, compress
-from leader.run_log.recorder import RunRecorder
+from leader.run_log.recorder import BATCH_RUNS, RunRecorder
 from leader.run_log.run_table import MAX_RUNS, ExportedRun
 
 SETTLE_DELAY_S = 5
@@ -23,8 +23,8 @@ MIN_INTERVAL_NS, MAX_INTERVAL_NS = MINUTE_NS // 2, 60 * MINUTE_NS
 CLOCK_MARGIN_MS = 2 * MINUTE_MS
 """Nodes see a change at slightly different times, and by different clocks."""
 MAX_PAGE_RUNS = 100
-MAX_PAGES = MAX_RUNS // 10
-"""Enough for a full log with the longest names. It keeps a faulty peer from sending rows forever."""
+MAX_BATCHES = MAX_RUNS // BATCH_RUNS + 1
+"""Enough for a full log. It keeps a faulty peer from sending rows forever."""
 
 
 class RunLogCopier:
@@ -80,23 +80,38 @@ class RunLogCopier:
 
         The rest of the gap may be covered by no node, and its rows must outlast their machines too.
         """
-        period = max(0, gap.since_ms - CLOCK_MARGIN_MS), gap.until_ms + CLOCK_MARGIN_MS
+        period = Period(max(0, gap.since_ms - CLOCK_MARGIN_MS), gap.until_ms + CLOCK_MARGIN_MS)
         before: RowKey | None = None
         copied_since_ms = gap.until_ms
-        for _ in range(MAX_PAGES):
+        for _ in range(MAX_BATCHES):
+            batch = await self._fetch_batch(node, period, before)
+            if len(batch) < BATCH_RUNS:
+                await self._recorder.add_copied(batch, parts_within(supplied, Period(0, copied_since_ms)))
+                return
+            before = batch[-1].run.key
+            # Each batch records its progress, so that another peer can supply the rest. A part of the gap
+            # stays open until the end, because older runs may have changed during it.
+            progress = Period(max(before[0], supplied[0].since_ms) + 1, copied_since_ms)
+            await self._recorder.add_copied(batch, parts_within(supplied, progress))
+            copied_since_ms = min(progress)
+
+    async def _fetch_batch(self, node: str, period: Period, before: RowKey | None) -> list[ExportedRun]:
+        """Fetch at least `BATCH_RUNS` rows, or all that are left.
+
+        Writing each page at once would be simpler. But the rows arrive newest first, and SQLite leaves space
+        unused after each insertion before its first row. A full log would then not fit into the file.
+        """
+        batch: list[ExportedRun] = []
+        while len(batch) < BATCH_RUNS:
             reply = await self._channel.request(node, {"kind": "runs", "period": period, "before": before})
             page = list(map(_decode_exported_run, require_list(reply.get("runs"))[:MAX_PAGE_RUNS]))
             if not page:
-                await self._recorder.add_copied([], parts_within(supplied, Period(0, copied_since_ms)))
-                return
+                break
             if page[-1].run.key >= (before or END_OF_LOG):
                 raise ValueError("the pages do not advance")
             before = page[-1].run.key
-            # Each page records its progress, so that another peer can supply the rest. A part of the gap
-            # stays open until the end, because older runs may have changed during it.
-            progress = Period(max(before[0], supplied[0].since_ms) + 1, copied_since_ms)
-            await self._recorder.add_copied(page, parts_within(supplied, progress))
-            copied_since_ms = min(progress)
+            batch += page
+        return batch
 
     # The other side.
 

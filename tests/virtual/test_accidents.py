@@ -246,8 +246,8 @@ MUTANTS = [
         Rule.WRONG_RUN_LOG,
         "stopped_agent:follower:long",
         "leader/run_log/copier.py",
-        "add_copied(page, ",
-        "add_copied([], ",
+        "batch += page",
+        "batch += []",
     ),
 ]
 """A rule, an accident, and a bug that breaks the rule in that accident."""

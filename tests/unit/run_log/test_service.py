@@ -64,8 +64,9 @@ async def test_cancelled_query_loses_no_run(tmp_path, steps):
         assert len((await node.service.list_runs(RunQuery())).runs) == 1
 
 
-async def test_interrupted_copy_is_continued_in_small_pages(tmp_path):
+async def test_interrupted_copy_is_continued_in_small_pages(tmp_path, monkeypatch):
     """The rows have the longest names, which do not compress."""
+    monkeypatch.setattr("leader.run_log.copier.BATCH_RUNS", 50)
     server, random = FakePubSubServer(), Random(1)
 
     def name() -> str:
@@ -92,6 +93,24 @@ async def test_interrupted_copy_is_continued_in_small_pages(tmp_path):
     assert (len(ours.runs), ours.runs, ours.gaps) == (300, theirs.runs, theirs.gaps)
     assert len(server.messages) < 40
     assert max(map(len, server.messages)) < 1.4 * peers.PAGE_BYTES
+
+
+async def test_copied_log_takes_about_as_much_space_as_the_original(tmp_path):
+    """Otherwise a new node would have to trim a full log."""
+    random = Random(1)
+    times_ms = [clock.wall_ms() - number * 60_000 for number in range(1, 3001)]
+    rows = [
+        LoggedRun(at, "a:b", random.randbytes(16).hex(), "done", "a", at, changed_ms=at) for at in times_ms
+    ]
+
+    def count_pages(db) -> int:
+        assert db.execute("SELECT count(*) FROM runs").fetchone() == (len(rows),)
+        return db.execute("PRAGMA page_count").fetchone()[0]
+
+    async with log_nodes(tmp_path, FakePubSubServer()) as (a, b):
+        await a.recorder.add_copied(list(map(ExportedRun, rows)), [Period(1, clock.wall_ms())])
+        await b.service.copier._copy_from("a")
+        assert await b.recorder.read(count_pages) <= 1.1 * await a.recorder.read(count_pages)
 
 
 async def test_output_is_fetched_through_another_server_and_only_for_its_user(tmp_path):
