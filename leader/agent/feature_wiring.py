@@ -257,6 +257,7 @@ class FeatureWiring:
         scope.listen(history.listeners, recorder.on_history_change)
         scope.listen(history.listeners, outputs.on_history_change)
         scope.listen(run_control.detail_listeners, recorder.on_details_change)
+        scope.listen(agent.jobs.runs.run_listeners, recorder.on_reported_runs)
         scope.add_task(recorder.run)
         scope.add_task(service.copier.run)
         scope.add_task(outputs.write_claims)

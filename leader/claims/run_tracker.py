@@ -86,7 +86,7 @@ class JobRunTracker:
         self._claims = claims
         self._event_bus = event_bus
         self._heartbeats = heartbeats
-        self._listener_faults = FaultLog("a run of job %s may be missing from the metrics")
+        self._listener_faults = FaultLog("a run of job %s may be missing from the metrics or the run log")
         self._reports = RedisRunReportWriter(heartbeats.interval_ns, voters)
         timeout_ns = 3 * heartbeats.interval_ns // 10  # a tenth of the lease
         self._fetcher = ChangedRunFetcher(node, workers, self.cache, self._merge_stored_runs, timeout_ns)

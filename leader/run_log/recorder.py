@@ -1,7 +1,7 @@
 """Writing the changes of the job histories to the run log, and tracking the periods that it covers."""
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import Protocol, TypeVar
 
@@ -11,7 +11,7 @@ from leader.base.scheduling import run_in_slices, wait_for_event
 from leader.base.steps import Steps
 from leader.model.job_history import SKIP_STATES, JobHistory, JobHistoryEntry
 from leader.model.run_details import RunDetails
-from leader.model.runs import JobKey, RunState
+from leader.model.runs import FINISHED_STATES, JobKey, RunRecord, RunState
 from leader.run_log import run_table
 from leader.run_log.coverage import Period, union, unseen_runs_since_ms, with_gap
 from leader.run_log.database import Connection, LogDatabase, LogUnavailableError
@@ -96,6 +96,19 @@ class RunRecorder:
             earlier = old.find(run.nonce) or run
             if earlier.tick_ms != run.tick_ms and run.state not in SKIP_STATES:
                 self._queue(history.key, earlier._replace(state=RunState.TAKEN))
+
+    def on_reported_runs(self, runs: Iterable[RunRecord], _now: object) -> None:
+        """Queue the results that arrive too late for the history.
+
+        A job can end while its agent is stopped. When that agent returns with the result, ten later runs may
+        have pushed the run out of the history, and the log would keep calling it interrupted.
+        """
+        for run in runs:
+            history = self._seen.get((run.job, run.election))
+            if history is None or run.state not in FINISHED_STATES:
+                continue
+            if run.tick_ms <= history.trimmed_ms and not history.find(run.nonce):
+                self._queue(history.key, JobHistoryEntry.from_record(run))
 
     def on_details_change(self, record_key: str) -> None:
         """Queue a job's runs with attempts or a stop cause. Those travel apart from the history."""
