@@ -169,12 +169,14 @@ class PromiseChecker:
 
     def violations(self, max_notifications: int) -> list[Violation]:
         """Judge all that has happened, given that the accident has been repaired."""
+        were_full = self.faults.affects_all(Fault.DISK, 0, self._cluster.wall_ms())
+        log_faults = run_log_faults(self._cluster, were_all_disks_full=were_full)
         return [
             *self._repeated_runs(),
             *self._display_violations.values(),
             *self.outstanding(),
             *self._wrong_notifications(max_notifications),
-            *(Violation(Rule.WRONG_RUN_LOG, fault) for fault in run_log_faults(self._cluster)),
+            *(Violation(Rule.WRONG_RUN_LOG, fault) for fault in log_faults),
         ]
 
     def _wrong_notifications(self, max_notifications: int) -> Iterator[Violation]:
