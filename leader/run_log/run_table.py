@@ -1,7 +1,7 @@
 """The format and the queries of `runs-CLUSTER.db`. Each function blocks."""
 
 from collections.abc import Iterable
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 from leader.base.clock import MAX_WALL_MS
@@ -107,25 +107,21 @@ def _select(db: Connection, condition: str, *values: object) -> list[LoggedRun]:
 
 def find(db: Connection, query: RunQuery) -> FoundRuns:
     """Return the newest runs that match a query, without the claims that lost to another run."""
-    # The range repeats the pattern, since it rejects the rows of other jobs much faster.
-    job_range = (f"{query.job}:", f"{query.job};") if query.job else ("", "~")
     before = min(query.before, (query.until_ms, "", ""))
+    conditions: dict[str, tuple[object, ...]] = {"tick_ms <= ?": (before[0],)}
+    # Listing a rare job scans the whole log, so the filters that reject most rows come first.
+    if query.since_ms:
+        conditions["tick_ms >= ?"] = (query.since_ms,)
+    if query.job:
+        conditions["job < ? AND job > ?"] = f"{query.job};", f"{query.job}:"
+    conditions |= {
+        "is_failure >= ?": (query.only_failures,),
+        "(+tick_ms, job, id) < (?, ?, ?)": before,
+        "job GLOB ? AND instr(id, ?) AND state != 'taken'": (query.job_pattern, query.run_id),
+    }
     rows = db.execute(
-        f"""
-        SELECT {_COLUMNS} FROM runs
-        WHERE tick_ms BETWEEN ? AND ? AND job BETWEEN ? AND ? AND is_failure >= ?
-            AND (+tick_ms, job, id) < (?, ?, ?) AND job GLOB ? AND instr(id, ?) AND state != 'taken'
-        {_NEWEST_FIRST}
-        """,
-        (
-            query.since_ms,
-            before[0],
-            *job_range,
-            query.only_failures,
-            *before,
-            query.job_pattern,
-            query.run_id,
-        ),
+        f"SELECT {_COLUMNS} FROM runs WHERE {' AND '.join(conditions)} {_NEWEST_FIRST}",
+        tuple(chain(*conditions.values())),
     )
     runs = map(LoggedRun.decode, rows)
     matches = (run for run in runs if not query.run_id or matches_run_id(run.id, query.run_id))
