@@ -34,7 +34,7 @@ FAULTS = {
     "job_trend.callback": "leader.job_history.trend_service:JobTrendService.on_history_change",
     "run_log.start": "leader.run_log.recorder:RunRecorder.__init__",
     "run_log.task": "leader.run_log.copier:RunLogCopier.run",
-    "run_log.callback": "leader.run_log.output_log:OutputLog.on_claim",
+    "run_log.callback": "leader.run_log.recorder:RunRecorder.on_history_change",
     "metrics.start": "leader.agent.counters:AgentEventCounters.__init__",
     "metrics.callback": "leader.agent.counters:AgentEventCounters.on_event",
     "metrics.route": "leader.agent.metrics:agent_metrics",
