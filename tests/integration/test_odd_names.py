@@ -16,6 +16,7 @@ from leader.errors import ConfigurationError
 from leader.server.http import HttpRequest, headers_of
 from leader.server.peers import PeerCredentials
 from tests.support.agents import Node, Settings
+from tests.support.logged_jobs import listed_jobs
 from tests.support.lone import standalone_node
 from tests.unit.api.fakes import FakeSource, respond, serving
 from tests.unit.api.talking import get
@@ -141,6 +142,7 @@ def node() -> Iterator[Node]:
     """A node whose agent responds but whose quorum is unreachable."""
     with standalone_node(Settings(["redis://127.0.0.1:1"])) as one:
         one.start()
+        listed_jobs(one)  # creates the run log's file, which would otherwise appear during a test
         yield one
 
 

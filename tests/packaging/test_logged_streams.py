@@ -44,6 +44,7 @@ def test_scheduled_and_manual_runs_are_logged_without_piped_data(node: Machine) 
     expect_log(node, "dump", "warning\n")
     expect_log(node, "shell", "out\nerr\n")
     expect_log(node, "unmailed", "out\n")
+    until(lambda: "/etc/cron.d/jobs" in node.run("leader jobs plain").output, "the agent scans the crontab")
     for command in ("script -qec 'leader job run plain' /dev/null", "leader job run plain >/run/copy"):
         node.write("/run/text", f"{command}\n")
         node.do(command)
