@@ -23,9 +23,13 @@ from leader.redis_client.problems import RedisRequestError
 from leader.run_log.database import LogUnavailableError
 
 Content = Mapping[str, Any]
-PAGE_BYTES = 4096
-"""The most data in one reply: of output, or of compressed rows."""
-MAX_MESSAGE_CHARS, MAX_JSON_BYTES = 2 * PAGE_BYTES, 16 * PAGE_BYTES
+PAGE_BYTES = 2048
+"""The most data in one reply: of output, or of compressed rows.
+
+A page travels to Redis and back in base64, and heartbeats queue behind it both times. That takes about 90 ms
+at 500 kbit/s. Longer pauses make this delay rarer, but only a smaller page makes it shorter.
+"""
+MAX_MESSAGE_CHARS, MAX_JSON_BYTES = 8192, 65_536
 MAX_ERROR_CHARS = 300
 MAX_QUEUED_REQUESTS = 64
 REPLY_TIMEOUT_S = 2.5

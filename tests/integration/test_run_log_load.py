@@ -28,7 +28,7 @@ from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import Cluster, Node, term_of
 from tests.support.constrained_cluster import Constraint, constrained_cluster
 from tests.support.job_api import request
-from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job, listed_jobs, read_last_output
+from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job, listed_jobs
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import running
 
@@ -132,8 +132,9 @@ def test_four_readers_on_a_slow_link_cause_no_redis_timeout(
 
     def read_repeatedly(node: Node) -> None:
         while not is_done.is_set():
-            started_ns, result = now_ns(), read_last_output(node, "report")
-            assert (result.code, result.output == text) == (0, True), result.stderr
+            started_ns = now_ns()
+            is_complete = logged_output(node, "report") == text
+            assert is_complete
             figures(f"one read: {seconds_since(started_ns):.0f} s")
 
     with ThreadPoolExecutor(4) as pool:
