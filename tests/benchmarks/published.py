@@ -142,6 +142,15 @@ OTHERS = (
         )
         for content in ("text", "zeros")
     ),
+    *(
+        PublishedRow(
+            f"`leader-once` with `log_output` and {output}, against version 0.5.0",
+            "run-log",
+            AGAINST_RELEASE.format(f"`leader-once` with {output}"),
+            ("time ratio",),
+        )
+        for output in ("no output", "1 kB of output", "170 kB of output")
+    ),
     PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
     PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
     PublishedRow(
