@@ -9,9 +9,10 @@ from tests.support.polling import until
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.xdist_group("packages-logged-streams"),
-    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
+    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "curl"),
     pytest.mark.timeout(300),
 ]
+READ_INVENTORY = "curl -sS --unix-socket /run/leader/leader.sock http://localhost/v1/inventory"
 CRONTAB = """\
 @reboot root leader once plain -- cat /run/text
 @reboot root leader once dump -c 'echo data; echo warning >&2' | gzip >/run/dump.gz
@@ -44,7 +45,7 @@ def test_scheduled_and_manual_runs_are_logged_without_piped_data(node: Machine) 
     expect_log(node, "dump", "warning\n")
     expect_log(node, "shell", "out\nerr\n")
     expect_log(node, "unmailed", "out\n")
-    until(lambda: "/etc/cron.d/jobs" in node.run("leader jobs plain").output, "the agent scans the crontab")
+    until(lambda: "/etc/cron.d/jobs" in node.do(READ_INVENTORY), "the agent scans the crontab")
     for command in ("script -qec 'leader job run plain' /dev/null", "leader job run plain >/run/copy"):
         node.write("/run/text", f"{command}\n")
         node.do(command)
