@@ -18,14 +18,15 @@ from leader.base.sanitize import MAX_NAME_LENGTH, name_argument, printable
 from leader.base.snapshot import ClusterStatusView
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
-from leader.cron.job_lines import read_commands
+from leader.cron.command_labels import job_labels
+from leader.cron.job_lines import read_commands, read_labels
 from leader.errors import AgentUnreachable, Refused
 from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
 from leader.model.mutes import describe_mutes
 from leader.problems.model import Problem
 from leader.tui.decode import read_job
 from leader.tui.formatting import cell
-from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
+from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs, with_labels
 from leader.tui.job_trend import displayed_days, trend_lines
 from leader.tui.jobs import (
     BLANK,
@@ -68,6 +69,7 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     if mutes:
         warnings.append(cell(describe_mutes(mutes, annotations.now_ms), REMINDER_STYLE))
     commands = read_commands(report)
+    jobs = with_labels(jobs, job_labels(report, commands))
     parts = (
         _details(jobs, commands, notes, fetch_job_trends(agent, name)) if name else _listing(jobs, commands)
     )
@@ -88,7 +90,8 @@ def fetch_jobs_for_status(
         leaders, annotations = fetch_scanned_leaders(agent), fetch_annotations(agent)
     except AgentUnreachable:
         report = report_from_views(view.node, view.jobs, wall_ms())
-    return summarize_jobs(report, problems, leaders, annotations)
+    jobs = summarize_jobs(report, problems, leaders, annotations)
+    return with_labels(jobs, read_labels(report)) if sys.stdout.isatty() else jobs
 
 
 def _fetch_report(agent: ReadOnlyAgentClient, name: str = "") -> JobStatusReport:

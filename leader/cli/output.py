@@ -5,6 +5,7 @@ import os
 import sys
 
 from leader.base.sanitize import printable
+from leader.tui.local_time import with_local_times
 from leader.tui.table import OutputPart, format_plain
 
 
@@ -36,4 +37,5 @@ def show_json(document: object) -> None:
 
 def print_note(message: str) -> None:
     """Print a message on standard error, which keeps it apart from a job's output."""
-    print(f"leader: {printable(message)}", file=sys.stderr, flush=True)
+    text = with_local_times(message) if sys.stderr.isatty() else message
+    print(f"leader: {printable(text)}", file=sys.stderr, flush=True)

@@ -17,6 +17,7 @@ from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.sanitize import printable
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
+from leader.cron.command_labels import JobLabels, job_labels, may_be_unnamed
 from leader.cron.crontab_file import load_crontab, read_crontab
 from leader.cron.dialects import CronDialect
 from leader.cron.host import local_host
@@ -126,6 +127,12 @@ def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
         for line, entry in entries
         if entry and schedule_text(entry) == line.schedule
     }
+
+
+def read_labels(report: JobStatusReport) -> JobLabels:
+    """Return the labels of the jobs with generated names. Without such a job, no crontab is read."""
+    unnamed = replace(report, jobs=tuple(filter(may_be_unnamed, report.jobs)))
+    return job_labels(unnamed, read_commands(unnamed))
 
 
 def has_own_launcher(user: str) -> bool:

@@ -13,6 +13,7 @@ from leader.base.snapshot import (
 from leader.election.rules.successors import rank_key
 from leader.model.cron_readiness import mentions_cron_fault
 from leader.tui.formatting import cell, format_age, short_duration
+from leader.tui.local_time import time_cell
 from leader.tui.status import NodeEligibilityState, node_state, section, summary_lines
 from leader.tui.table import OutputPart, StyledText, TableColumn, TableData
 
@@ -25,7 +26,7 @@ def election_report(
     """Build the report on one election: leader, this node's role, votes, candidates and history."""
     return [
         _leader_line(election),
-        cell(_describe_role(view.node, election)),
+        time_cell(_describe_role(view.node, election)),
         *(cell(message) for message in _describe_takeover(view, election)),
         *summary_lines(view),
         *section(vote_table(view, election)),
@@ -84,7 +85,7 @@ def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableDat
             cell(str(node.priority[name])),
             cell(format_age(node.seen_ms_ago)),
             cell(*(("leads", "bold green") if leads else ("no", "yellow") if reason else ("yes", ""))),
-            cell(("" if leads else reason) or (node.reason if _has_cron_fault(node, name) else "")),
+            time_cell(("" if leads else reason) or (node.reason if _has_cron_fault(node, name) else "")),
         )
     return table
 
@@ -106,12 +107,12 @@ def transition_table(election: str, leaderships: Iterable[LeadershipPeriodView])
         is_ongoing = not leadership.ended
         table.add_row(
             cell(leadership.node, "bold green" if is_ongoing else ""),
-            cell(leadership.began),
+            time_cell(leadership.began),
             cell(short_duration(leadership.lasted_ms)),
             cell(leadership.cause or ("not yet" if is_ongoing else "")),
             cell("" if leadership.gap_ms is None else f"for {short_duration(leadership.gap_ms)}"),
             cell(str(leadership.term)),
-            cell(leadership.reason),
+            time_cell(leadership.reason),
         )
     return table
 

@@ -12,6 +12,7 @@ TENTHS_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS
 HOURS_FROM_MS = 48 * HOUR_MS
 
+DEFAULT_ELECTION = "default"
 NO_MAJORITY_CONSEQUENCE = ", so no job can start here"
 ROLE_STYLES = {"holder": "bold green", "observer": "dim"}
 
@@ -35,6 +36,11 @@ def short_duration(milliseconds: int | None) -> str:
 def format_age(milliseconds: int | None) -> str:
     """Format an age as `3m ago`, or as `never` for None."""
     return "never" if milliseconds is None else f"{short_duration(milliseconds)} ago"
+
+
+def has_only_default(elections: Iterable[ElectionView]) -> bool:
+    """Return whether `default` is the only election, so that screens need not name it."""
+    return all(entry.election == DEFAULT_ELECTION for entry in elections)
 
 
 def describe_leaderless(elections: Iterable[ElectionView]) -> Iterator[str]:

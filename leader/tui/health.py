@@ -19,8 +19,9 @@ def evaluate_health(verdict: Verdict, *, is_terminal: bool = False) -> tuple[Nag
     """Return the overall severity and the line to print for the monitoring system."""
     # A check must give a result. If it has waited in vain, it reports what the agent knows so far.
     verdict = replace(verdict, is_pending=False)
-    # A monitoring system may search the line for one job's lost runs, so only a terminal gets them folded.
-    summary = "; ".join(filter(None, (*verdict_sentences(verdict, fold=is_terminal), verdict.reminders)))
+    summary = "; ".join(
+        filter(None, (*verdict_sentences(verdict, is_terminal=is_terminal), verdict.reminders))
+    )
     return verdict.severity, format_plugin_output(verdict.severity, summary, _performance_data(verdict.view))
 
 

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 
 from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView, StallOrClockJumpView
 from leader.model.uncertain_runs import PossiblyMissedRunsReport
-from leader.tui.formatting import cell, format_age, short_duration
+from leader.tui.formatting import DEFAULT_ELECTION, cell, format_age, short_duration
+from leader.tui.local_time import time_cell
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 
 CAUSE_STYLES = {
@@ -25,14 +26,14 @@ def history_report(
     if history.incidents:
         parts += [StyledText(""), incident_table(history.incidents)]
     if uncertain:
-        parts += [StyledText(""), *(cell(report.message, "yellow") for report in uncertain)]
+        parts += [StyledText(""), *(time_cell(report.message, "yellow") for report in uncertain)]
     return parts
 
 
 def leadership_table(leaderships: Iterable[LeadershipPeriodView]) -> TableData:
     """Build a table with one row for each period during which a node was the leader."""
     table = TableData(
-        TableColumn("ELECTION", min_width=8),
+        TableColumn("ELECTION", min_width=8, implied_value=DEFAULT_ELECTION),
         TableColumn("NODE", min_width=8),
         TableColumn("BEGAN", rank=2),
         TableColumn("LASTED"),
@@ -46,12 +47,12 @@ def leadership_table(leaderships: Iterable[LeadershipPeriodView]) -> TableData:
         table.add_row(
             cell(leadership.election),
             cell(leadership.node),
-            cell(leadership.began),
+            time_cell(leadership.began),
             cell(short_duration(leadership.lasted_ms)),
             ended if leadership.ended else cell("still leads", "bold green"),
             cell(EMPTY_VALUE if leadership.gap_ms is None else short_duration(leadership.gap_ms)),
             cell(str(leadership.term)),
-            cell(leadership.reason),
+            time_cell(leadership.reason),
         )
     return table
 
@@ -67,7 +68,7 @@ def incident_table(incidents: Iterable[StallOrClockJumpView]) -> TableData:
     for incident in incidents:
         table.add_row(
             cell(incident.kind, "red"),
-            cell(incident.at),
+            time_cell(incident.at),
             cell(format_age(incident.ms_ago)),
             cell(incident.sentence),
         )

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from leader.base.durations import SECOND_MS
 from leader.base.snapshot import JobView
+from leader.cron.command_labels import DISTINCT_CHARS, JobLabels
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import (
     CommandDifference,
@@ -18,7 +19,7 @@ from leader.model.job_status import (
 )
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
 from leader.problems.model import REFUSAL_CODES, Problem
-from leader.tui.formatting import cell, short_duration
+from leader.tui.formatting import DEFAULT_ELECTION, cell, short_duration
 from leader.tui.table import EMPTY_VALUE, StyledText
 
 STATE_STYLES = {
@@ -35,6 +36,7 @@ RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", 
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
 DIFFERENCE_MARK = "*"
+MIN_LABEL_WIDTH = DISTINCT_CHARS + 4
 LONG_RUN_MS = 5 * SECOND_MS
 """A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
 
@@ -64,6 +66,8 @@ class JobStatusPresenter(NamedTuple):
     forecast: LateRunForecast | None = None
     """Whether the job's missed run will start late."""
     difference: CommandDifference | None = None
+    label: str = ""
+    """For a job with a generated name, its shortened command or else its location."""
 
     @property
     def is_refused(self) -> bool:
@@ -83,6 +87,12 @@ class JobStatusPresenter(NamedTuple):
     def name(self) -> StyledText:
         """Return the job's name, with a mark if its command differs between nodes."""
         return cell(self.status.job + (f" {DIFFERENCE_MARK}" if self.difference else ""))
+
+    @property
+    def title(self) -> str:
+        """The job's name, and its election unless that is the default."""
+        job = self.status
+        return job.job if job.election == DEFAULT_ELECTION else f"{job.job}, election {job.election}"
 
     @property
     def is_missing_on_leader(self) -> bool:
@@ -182,8 +192,9 @@ class JobStatusPresenter(NamedTuple):
 
     def recent(self) -> StyledText:
         """Return one symbol per recent run, newest last."""
-        marks = [RUN_MARKS.get(state, FAILURE_MARK) for state in reversed(self.status.recent)]
-        return cell("".join(marks), "red" if self.problem else "")
+        marks = list(map(run_mark, reversed(self.status.recent)))
+        text = "".join([mark.text for mark in marks]) or EMPTY_VALUE
+        return StyledText(text, char_styles=tuple([mark.style for mark in marks]))
 
     def next_run(self, prefix: str = "in ") -> StyledText:
         """Return the time until the next run, or why there is none."""
@@ -259,6 +270,26 @@ class JobStatusPresenter(NamedTuple):
         left = "" if until is None else f" for another {short_duration(max(0, until - self.now_ms))}"
         reason = f": {disable.reason}" if disable.reason else ""
         return f"disabled by {disable.user} on {disable.node}{left}{reason}"
+
+
+def run_mark(state: str) -> StyledText:
+    """Return the symbol and the colour of a run's state."""
+    return StyledText(
+        RUN_MARKS.get(state, FAILURE_MARK), STATE_STYLES.get(state, "green" if state == "done" else "")
+    )
+
+
+def with_labels(jobs: Iterable[JobStatusPresenter], labels: JobLabels) -> list[JobStatusPresenter]:
+    """Label the jobs with generated names. In each group they follow the others, sorted by file and line."""
+
+    def labelled(job: JobStatusPresenter) -> JobStatusPresenter:
+        label = labels.get((job.status.job, job.status.election))
+        return job if label is None else job._replace(label=label or job.short_location)
+
+    def order(job: JobStatusPresenter) -> tuple[int, list[tuple[str, int]]]:
+        return job.group(LONG_RUN_MS), [(line.file, line.number) for line in job.status.lines if job.label]
+
+    return sorted(map(labelled, jobs), key=order)
 
 
 def summarize_jobs(

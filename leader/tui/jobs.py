@@ -7,12 +7,20 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from leader.base.clock import utc_iso
 from leader.base.setting_commands import add_job_user_command
+from leader.cron.command_labels import shorten_command
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, list_names
 from leader.tui.formatting import cell, format_age, short_duration
-from leader.tui.job_list import DIFFERENCE_MARK, STATE_STYLES, JobStatusPresenter, has_refused_user
+from leader.tui.job_list import (
+    DIFFERENCE_MARK,
+    MIN_LABEL_WIDTH,
+    STATE_STYLES,
+    JobStatusPresenter,
+    has_refused_user,
+)
+from leader.tui.local_time import local_time, time_cell
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 from leader.tui.verdict import describe_problem
 
@@ -32,24 +40,29 @@ RUN_COLUMNS = (
 
 def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> TableData:
     """Build the table of jobs for a terminal, with one line per job at any width."""
+    # Beside generated names, the command says which job a row is. Otherwise it only fills spare width.
+    has_labels = any(job.label for job in jobs)
     table = TableData(
         TableColumn("JOB", min_width=28),
+        TableColumn("COMMAND", rank=1, min_width=MIN_LABEL_WIDTH),
         TableColumn("ELECTION", rank=4),
-        TableColumn("RECENT", rank=3),
+        TableColumn("RECENT", rank=2),
         TableColumn("RESULT"),
         TableColumn("AGO"),
         TableColumn("NODE", rank=4, min_width=8),
         TableColumn("TOOK", rank=5),
-        TableColumn("NEXT", rank=1),
-        TableColumn("SCHEDULE", rank=2, min_width=14),
+        TableColumn("NEXT", rank=2),
+        TableColumn("SCHEDULE", rank=5 if has_labels else 3),
         TableColumn("LINE", rank=6),
         TableColumn("COMMAND", rank=7, min_width=20),
     )
     has_several_elections = len({job.status.election for job in jobs}) > 1
     for job in jobs:
         status, run = job.status, job.displayed_run
+        command = job.label or shorten_command(next(filter(None, map(commands.get, status.lines)), ""))
         table.add_row(
             job.name(),
+            cell(command, "" if job.label else "dim") if has_labels else EMPTY,
             cell(status.election) if has_several_elections else EMPTY,
             job.recent(),
             job.result(),
@@ -59,7 +72,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
             job.next_run(),
             cell(job.schedule),
             cell(job.short_location),
-            cell(commands.get(status.lines[0], ""), "dim") if status.lines else EMPTY,
+            EMPTY if has_labels else cell(command, "dim"),
         )
     return table
 
@@ -124,7 +137,7 @@ def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> It
     """Yield warnings about problems of the whole cluster, as opposed to those of a single job."""
     for problem in problems:
         if not problem.job and problem.properties.is_in_job_list:
-            yield StyledText(describe_problem(problem, report.now_ms), "bold red")
+            yield time_cell(describe_problem(problem, report.now_ms), "bold red")
     if not report.synced:
         yield StyledText("this may be out of date: the agent has not yet read the Redis servers", "yellow")
     if report.outdated_nodes and any(job.disabled for job in report.jobs):
@@ -135,7 +148,7 @@ def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> It
 def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[OutputPart]:
     """Describe a job's state and crontab lines."""
     status = job.status
-    parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
+    parts: list[OutputPart] = [cell(f"job {job.title}", "bold")]
     parts += job_state_lines(job)
     for line in status.lines:
         command = commands.get(line, "")
@@ -151,7 +164,7 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
     if job.problem:
         parts.append(cell(job.problem.message, "bold red"))
     if job.forecast:
-        due = utc_iso(job.forecast.tick_ms)
+        due = local_time(job.forecast.tick_ms)
         parts.append(cell(f"missed run of {due}: {job.forecast.describe()}", "bold yellow"))
     if job.difference:
         groups = job.difference.describe()
@@ -167,10 +180,10 @@ def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
     if job.is_missing_on_leader:
         parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
     elif job.next_run_ms is not None and not (status.disabled or job.is_user_refused):
-        parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(job.next_run_ms)}"))
+        parts.append(StyledText(f"next run {job.next_run().text}, at {local_time(job.next_run_ms)}"))
     if (success_ms := status.last_success_ms) is not None:
         age = format_age(max(0, job.now_ms - success_ms))
-        parts.append(StyledText(f"last success {age}, at {utc_iso(success_ms)}"))
+        parts.append(StyledText(f"last success {age}, at {local_time(success_ms)}"))
     # An older agent lists successful runs, but does not report the time of the last one.
     elif status.recent and "done" not in status.recent:
         parts.append(StyledText("no successful run is recorded"))
@@ -210,9 +223,9 @@ def run_table(*jobs: JobStatusPresenter, notes: JobRunNotes | None = None) -> Ta
     for job in jobs:
         election = cell(job.status.election if len(jobs) > 1 else "")
         for run in job.status.runs:
-            term, manual = cell(str(run.term or "")), cell("yes" if run.manual else "")
+            term, manual = EMPTY._replace(piped_text=str(run.term or "")), cell("yes" if run.manual else "")
             late = cell(short_duration(delay_ms) if (delay_ms := late_delay_ms(run.id)) else "")
-            started, attempts = cell(utc_iso(run.started_ms)), cell(str(notes.attempts.get(run.id, "")))
+            started, attempts = time_cell(utc_iso(run.started_ms)), cell(str(notes.attempts.get(run.id, "")))
             cause = cell(notes.stop_causes.get(run.id, ""))
             table.add_row(started, *_run_cells(job, run), term, manual, election, attempts, late, cause)
     return table

@@ -1,57 +1,111 @@
-"""The table of `leader job runs`, and the notes on runs that may be missing from it.
+"""The tables of logged runs, and the notes on runs that may be missing from them.
 
 Scripts read the piped table by position, so new columns are only appended, and no cell has spaces.
 """
 
-import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, replace
 
-from leader.base.clock import MAX_WALL_MS, utc_iso
-from leader.base.durations import SECOND_MS
-from leader.model.run_log import RunListing, short_run_id
+from leader.base.clock import utc_iso
+from leader.base.sanitize import name_argument, printable
+from leader.cron.command_labels import DISTINCT_CHARS, JobLabels
+from leader.model.gap import late_delay_ms
+from leader.model.job_status import JobRunNotes, JobStatus
+from leader.model.run_log import ListedRun, RunListing, short_run_id
 from leader.model.runs import RunState
-from leader.tui.formatting import cell, short_duration
+from leader.tui.formatting import DEFAULT_ELECTION, cell, short_duration
 from leader.tui.job_list import STATE_STYLES
-from leader.tui.table import TableColumn, TableData
+from leader.tui.local_time import local_time
+from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 
 MAX_NAMED_GAPS = 3
+RUN_COLUMNS = (
+    TableColumn("RUN"),
+    TableColumn("STARTED"),
+    TableColumn("JOB", rank=1),
+    TableColumn("STATE"),
+    TableColumn("NODE", rank=5, min_width=8),
+    TableColumn("TOOK", rank=3),
+    TableColumn("CODE", rank=2),
+    TableColumn("ATTEMPTS", rank=6),
+    TableColumn("MANUAL", rank=7),
+    TableColumn("LATE", rank=7),
+    TableColumn("CAUSE", rank=4),
+    TableColumn("ELECTION", rank=8, implied_value=DEFAULT_ELECTION),
+)
 
 
-def logged_run_table(listing: RunListing, *, is_terminal: bool) -> TableData:
-    """Build the table of runs. A terminal gets local times, and no column that says nothing."""
-    table = TableData(
-        TableColumn("RUN"),
-        TableColumn("STARTED"),
-        TableColumn("JOB", min_width=12),
-        TableColumn("STATE"),
-        TableColumn("NODE", rank=4, min_width=8),
-        TableColumn("TOOK", rank=2),
-        TableColumn("CODE", rank=1),
-        TableColumn("ATTEMPTS", rank=5),
-        TableColumn("MANUAL", rank=6),
-        TableColumn("LATE", rank=6),
-        TableColumn("CAUSE", rank=3),
-        TableColumn("ELECTION", rank=7),
-    )
-    shows_elections = not is_terminal or any(run.election != "default" for run in listing.runs)
-    for run in listing.runs:
-        is_running, late_ms = run.state == RunState.RUNNING, run.started_ms - run.tick_ms
-        duration_ms = max(0, listing.now_ms - run.started_ms) if is_running else run.duration_ms
-        table.add_row(
-            cell(short_run_id(run.id)),
-            cell(local_time(run.started_ms) if is_terminal else utc_iso(run.started_ms)),
-            cell(run.job),
-            cell(run.state, STATE_STYLES.get(run.state, "")),
-            cell("" if run.state == RunState.MISSED else run.node),
-            cell(short_duration(duration_ms)),
-            cell("" if run.code is None else str(run.code)),
-            cell(str(run.attempts) if run.attempts > 1 else ""),
-            cell("yes" if run.manual else ""),
-            cell(short_duration(late_ms) if late_ms else ""),
-            cell(run.stop_cause),
-            cell(run.election if shows_elections else ""),
-        )
+def logged_run_table(listing: RunListing) -> TableData:
+    """Build the table of runs."""
+    table = TableData(*RUN_COLUMNS)
+    table.rows = [run_row(run, listing.now_ms) for run in listing.runs]
     return table
+
+
+def labelled_run_table(listing: RunListing, labels: JobLabels) -> TableData:
+    """Build the table for a terminal, where each generated name is followed by its command."""
+    run_id, started, job, *others = RUN_COLUMNS
+    job, command = (
+        TableColumn(job.title, min_width=14),
+        replace(job, title="COMMAND", min_width=DISTINCT_CHARS),
+    )
+    table = TableData(run_id, started, job, command, *others)
+    for run in listing.runs:
+        row = run_row(run, listing.now_ms)
+        table.add_row(*row[:3], cell(labels.get((run.job, run.election), "")), *row[3:])
+    return table
+
+
+def run_row(run: ListedRun, now_ms: int) -> TableRow:
+    """Return the cells of `RUN_COLUMNS`. A plus sign marks the elapsed time of an active run."""
+    late_ms, elapsed = run.started_ms - run.tick_ms, short_duration(max(0, now_ms - run.started_ms))
+    is_running = run.state == RunState.RUNNING
+    return (
+        cell(short_run_id(run.id)),
+        StyledText(local_time(run.started_ms), piped_text=utc_iso(run.started_ms)),
+        cell(run.job),
+        cell(run.state, STATE_STYLES.get(run.state, "")),
+        cell("" if run.state == RunState.MISSED else run.node),
+        StyledText(f"{elapsed}+", piped_text=elapsed)
+        if is_running
+        else cell(short_duration(run.duration_ms)),
+        cell("" if run.code is None else str(run.code)),
+        cell(str(run.attempts) if run.attempts > 1 else ""),
+        cell("yes" if run.manual else ""),
+        cell(short_duration(late_ms) if late_ms else ""),
+        cell(run.stop_cause),
+        cell(run.election),
+    )
+
+
+def runs_of_job(job: JobStatus, notes: JobRunNotes, logged: Iterable[ListedRun]) -> list[ListedRun]:
+    """Return the runs for a screen about one job, newest first, and without its name and election.
+
+    The history adds the last success and failure however old they are, and stands in for a log that is down.
+    """
+    runs = {
+        (run.started_ms, run.id): replace(run, job="", election="")
+        for run in logged
+        if run.election == job.election
+    }
+    for run in job.runs:
+        runs[run.started_ms, run.id] = ListedRun(
+            **asdict(run),
+            job="",
+            election="",
+            tick_ms=run.started_ms - (late_delay_ms(run.id) or 0),
+            attempts=notes.attempts.get(run.id, 1),
+            stop_cause=notes.stop_causes.get(run.id, ""),
+        )
+    return sorted(runs.values(), key=lambda run: -run.started_ms)
+
+
+def job_listing_note(job: str, listing: RunListing | None) -> str:
+    """Say which runs a screen about one job lacks. `listing` is None if the log cannot be read."""
+    if listing is None:
+        return "the run log is not available, so only recent runs are listed"
+    older = [f"older runs: leader job runs --limit 0 {name_argument(job)}"] if listing.next_cursor else []
+    return printable("; ".join([*listing_notes(listing), *older]))
 
 
 def listing_notes(listing: RunListing) -> Iterator[str]:
@@ -70,8 +124,3 @@ def listing_notes(listing: RunListing) -> Iterator[str]:
         yield "runs are still being copied from the other nodes"
     if listing.storage_problem:
         yield listing.storage_problem
-
-
-def local_time(wall_ms: int) -> str:
-    """Format Unix milliseconds in the local time zone: `2026-01-31 13:00:00 CET`."""
-    return time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(min(wall_ms, MAX_WALL_MS) // SECOND_MS))

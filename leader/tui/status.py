@@ -27,6 +27,7 @@ from leader.tui.formatting import (
     role_cell,
     short_duration,
 )
+from leader.tui.local_time import time_cell
 from leader.tui.table import OutputPart, StyledText, TableColumn, TableData
 
 
@@ -49,7 +50,7 @@ def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     """
     lines: list[OutputPart] = [quorum_line(view)]
     if view.pause:
-        lines.append(cell(describe_pause(view.node, view.pause), "bold yellow"))
+        lines.append(time_cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
         lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
     return [*lines, *cluster_notes(view)]
@@ -146,7 +147,7 @@ def election_table(view: ClusterStatusView) -> TableData:
             role_cell(election.role),
             cell(short_duration(election.since_ms)),
             cell(short_duration(election.remaining_ms) if election.role is ElectionRole.HOLDER else ""),
-            cell(remark(election)),
+            time_cell(remark(election)),
         )
     return table
 
@@ -229,7 +230,7 @@ def node_table(view: ClusterStatusView) -> TableData:
             cell(format_age(node.seen_ms_ago)),
             cell(node.version),
             *_vitals(node.vitals),
-            cell(node.reason, "yellow"),
+            time_cell(node.reason, "yellow"),
         )
     return table
 

@@ -8,9 +8,10 @@ from leader.problems.kinds import ProblemKind
 from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
-from leader.tui.formatting import cell, format_age
+from leader.tui.formatting import cell, format_age, has_only_default
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
+from leader.tui.local_time import time_cell
 from leader.tui.safeguards import brief_safeguard_lines, safeguard_lines
 from leader.tui.services import service_lines
 from leader.tui.status import (
@@ -90,14 +91,18 @@ def _leader_lines(view: ClusterStatusView) -> Iterator[StyledText]:
     for entry in view.elections:
         elections_by_leader.setdefault(entry.leader, []).append(entry.election)
     elections_by_leader.pop("", None)  # the verdict names these elections
-    leaders = [f"{_name(view, node)} leads {list_names(led)}" for node, led in elections_by_leader.items()]
+
+    def named(*elections: str) -> str:
+        return "" if has_only_default(view.elections) else f" {list_names(list(elections))}"
+
+    leaders = [f"{_name(view, node)} leads{named(*led)}" for node, led in elections_by_leader.items()]
     if len(leaders) > MAX_LISTED_NAMES:
         leaders[MAX_LISTED_NAMES:] = [f"{len(leaders) - MAX_LISTED_NAMES} more leaders"]
     if leaders:
         yield cell("; ".join(leaders))
     vacant = next((entry for entry in view.elections if not entry.leader), None)
     if vacant is not None and vacant.reason and view.tolerates >= 0:
-        yield cell(f"this node does not lead {vacant.election}: {vacant.reason}")
+        yield time_cell(f"this node does not lead{named(vacant.election)}: {vacant.reason}")
 
 
 def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator[OutputPart]:
@@ -130,7 +135,7 @@ def _node_lines(view: ClusterStatusView) -> Iterator[StyledText]:
             f"{count} ready: {', '.join(names) if len(names) <= MAX_NAMED_NODES else list_names(names)}"
         )
     others = list(filter(None, remarks.values()))
-    yield from (cell(remark, "yellow") for remark in others[:MAX_LISTED_NAMES])
+    yield from (time_cell(remark, "yellow") for remark in others[:MAX_LISTED_NAMES])
     if len(others) > MAX_LISTED_NAMES:
         yield StyledText(f"and {len(others) - MAX_LISTED_NAMES} more: leader top", "yellow")
     if outliers := [f"{node.version} on {node.name}" for node in view.nodes if node.version != view.version]:

@@ -20,7 +20,13 @@ class StyledText(NamedTuple):
     text: str
     style: str = ""
     piped_text: str = ""
-    """The cell's value in piped tables, if scripts expect a different one."""
+    """The value in piped output, if scripts expect a different one."""
+    char_styles: tuple[str, ...] = ()
+    """A style for each character, in place of `style`."""
+
+    def parts(self) -> "tuple[StyledText, ...]":
+        """Split the text into parts that have one style each."""
+        return tuple(map(StyledText, self.text, self.char_styles)) or (self,)
 
 
 TableRow = tuple[StyledText, ...]
@@ -32,9 +38,10 @@ class TableColumn:
 
     Attributes:
         rank: Columns of the highest rank are dropped first, those of rank 0 never.
-        min_width: The width to which the column may be truncated; 0 forbids truncation.
+        min_width: The width to which the column may be truncated; 0 forbids that, as it must for numbers.
         is_note: Whether the text may move below its row. Only for the last column.
         piped_title: The header in piped output, if scripts expect a different one.
+        implied_value: A terminal leaves the column out if it has no other value.
     """
 
     title: str
@@ -42,6 +49,12 @@ class TableColumn:
     min_width: int = 0
     is_note: bool = False
     piped_title: str = ""
+    implied_value: str = ""
+
+    def is_needed(self, texts: set[str]) -> bool:
+        """Return whether the column is required, or says something with these texts in its cells."""
+        is_optional = self.rank or self.is_note or self.implied_value
+        return not is_optional or bool(texts - {EMPTY_VALUE, self.implied_value})
 
 
 class TableData:
@@ -67,7 +80,7 @@ def format_plain(*parts: OutputPart) -> str:
 
 def _plain_lines(part: OutputPart) -> Iterator[str]:
     if isinstance(part, StyledText):
-        yield part.text
+        yield part.piped_text or part.text
         return
     columns = (
         [column.piped_title or column.title, *[cell.piped_text or cell.text for cell in cells]]

@@ -53,7 +53,7 @@ def print_page(parts: Iterable[OutputPart], width: int, *, colour: bool) -> None
 
 def to_text(cell: StyledText) -> Text:
     """Convert a table cell to a Rich `Text` object without interpreting markup."""
-    return Text(cell.text, style=cell.style)
+    return Text.assemble(*((part.text, part.style) for part in cell.parts()))
 
 
 def fit_columns(table: TableData, width: int) -> dict[int, int]:
@@ -64,10 +64,11 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
     space goes to the leftmost columns.
     """
     columns = table.columns
+    texts = [{row[index].text for row in table.rows} for index in range(len(columns))]
     full = {
-        index: max(map(cell_len, {column.title, *[row[index].text for row in table.rows]}))
+        index: max(map(cell_len, {column.title, *texts[index]}))
         for index, column in enumerate(columns)
-        if not (column.rank or column.is_note) or any(row[index].text != EMPTY_VALUE for row in table.rows)
+        if column.is_needed(texts[index])
     }
     if _total(full.values()) <= width:
         return full
@@ -126,17 +127,26 @@ def _grid(console: Console, table: TableData, widths: dict[int, int]) -> list[li
     ]
     options = console.options.update_width(_total(widths.values()) + len(GAP))
     if len(rows) > MAX_LAYOUT_ROWS:
-        segment = cache(_cell_segment)
-        lines = [[segment(row[index], width) for index, width in widths.items()] for row in rows]
+        segments = cache(_cell_segments)
+        lines = [
+            [part for index, width in widths.items() for part in segments(row[index], width)] for row in rows
+        ]
         return console.render_lines(grid, options) + lines
     for row in rows:
         grid.add_row(*(to_text(row[index]) for index in widths))
     return console.render_lines(grid, options)
 
 
-def _cell_segment(cell: StyledText, width: int) -> Segment:
-    text = set_cell_size(truncate(cell.text, width), width) + GAP
-    return Segment(text, Style.parse(cell.style) if cell.style else None)
+def _cell_segments(cell: StyledText, width: int) -> list[Segment]:
+    return [
+        Segment(part.text, Style.parse(part.style) if part.style else None) for part in fit_cell(cell, width)
+    ]
+
+
+def fit_cell(cell: StyledText, width: int) -> tuple[StyledText, ...]:
+    """Truncate or pad a cell to `width`, and append the gap between columns."""
+    text = truncate(cell.text, width)
+    return *cell._replace(text=text).parts(), StyledText(" " * (width - cell_len(text)) + GAP)
 
 
 def truncate(text: str, width: int) -> str:

@@ -5,10 +5,18 @@ from itertools import groupby
 from typing import NamedTuple
 
 from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import MAX_LISTED_NAMES, Problem
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
-from leader.tui.formatting import NO_MAJORITY_CONSEQUENCE, cell, format_age
+from leader.tui.formatting import (
+    DEFAULT_ELECTION,
+    NO_MAJORITY_CONSEQUENCE,
+    cell,
+    format_age,
+    has_only_default,
+)
+from leader.tui.local_time import with_local_times
 from leader.tui.table import StyledText
 
 REMINDER_STYLE = "bold yellow"
@@ -29,6 +37,13 @@ class VerdictMessage(NamedTuple):
     text: str
     command: str = ""
     problem: Problem | None = None
+
+    def terminal_text(self, view: ClusterStatusView) -> str:
+        """Return the sentence with local times, and without the name of the only election."""
+        text = with_local_times(self.text)
+        if self.problem and self.problem.kind == ProblemKind.NO_LEADER and has_only_default(view.elections):
+            return text.replace(f" {DEFAULT_ELECTION}", "", 1)
+        return text
 
 
 def verdict_messages(
@@ -56,8 +71,9 @@ def verdict_messages(
 def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[StyledText]:
     """Yield the first lines of a command's output: the headline, the problems and any reminders."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
-    for severity, text, command, _ in verdict_messages(verdict):
-        yield StyledText(f"- {text}", SEVERITY_COLOURS[severity])
+    for message in verdict_messages(verdict):
+        severity, text, command, _ = message
+        yield StyledText(f"- {message.terminal_text(verdict.view)}", SEVERITY_COLOURS[severity], f"- {text}")
         # Only the doctor shows commands, and it has already run the checks of these two.
         if with_commands and command not in ("", "leader doctor", "leader status"):
             yield StyledText(f"      do:  {command}")
@@ -75,13 +91,17 @@ def describe_problem(problem: Problem, now_ms: int) -> str:
     return printable(f"{'job ' if problem.job else ''}{message}{age}{location}{command}")
 
 
-def verdict_sentences(verdict: Verdict, *, fold: bool = True) -> list[str]:
+def verdict_sentences(verdict: Verdict, *, is_terminal: bool = False) -> list[str]:
     """Describe the problems or, if there are none, the leaders and the Redis servers."""
-    if verdict.severity is not NagiosCheckSeverity.OK:
-        return [message.text for message in verdict_messages(verdict, fold=fold)]
     view = verdict.view
+    if verdict.severity is not NagiosCheckSeverity.OK:
+        # A monitoring system may search for one job's lost runs, so only a terminal gets them folded.
+        messages = verdict_messages(verdict, fold=is_terminal)
+        return [message.terminal_text(view) if is_terminal else message.text for message in messages]
+    names_election = not (is_terminal and has_only_default(view.elections))
     led = [
-        f"{entry.election}: {'this node' if entry.leader == view.node else entry.leader} leads"
+        (f"{entry.election}: " if names_election else "")
+        + f"{'this node' if entry.leader == view.node else entry.leader} leads"
         for entry in view.elections
         if entry.leader
     ]

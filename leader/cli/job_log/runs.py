@@ -10,11 +10,13 @@ from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
 from leader.base.clock import wall_ms
 from leader.base.durations import SECOND_MS, parse_duration_ms
 from leader.cli.output import print_note, show, show_json
-from leader.errors import UsageError
+from leader.cron.command_labels import JobLabels
+from leader.errors import LeaderError, UsageError
+from leader.jobs.line_name import looks_generated
 from leader.jobs.options import parse_arguments
 from leader.model.inventory import CronGuardCommand
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
-from leader.tui.logged_runs import listing_notes, logged_run_table
+from leader.tui.logged_runs import labelled_run_table, listing_notes, logged_run_table
 
 MAX_LIMIT = 500_000
 """All that a log can hold."""
@@ -103,12 +105,24 @@ def show_runs(
     if not listing.runs:
         print_note(_untracked_job_note(agent, job) or "; ".join(["no logged run matches", *notes]))
         return
-    show(logged_run_table(listing, is_terminal=sys.stdout.isatty()))
+    if sys.stdout.isatty():
+        show(labelled_run_table(listing, {} if job else _fetch_labels(agent, listing)))
+    else:
+        show(logged_run_table(listing))
     sys.stdout.flush()
     for note in notes:
         print_note(note)
     if listing.next_cursor:
         print_note("older runs are not shown: raise --limit, or use --limit 0 for all")
+
+
+def _fetch_labels(agent: AgentClientBase, listing: RunListing) -> JobLabels:
+    if any(looks_generated(run.job) for run in listing.runs):
+        from leader.cron.job_lines import read_labels  # noqa: PLC0415 - slow to import
+
+        with suppress(LeaderError):
+            return read_labels(fetch_job_status(agent))
+    return {}
 
 
 def _fetch_pages(agent: AgentClientBase, job: str, filters: dict[str, object], limit: int) -> RunListing:

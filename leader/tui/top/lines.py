@@ -6,8 +6,8 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
-from leader.tui.table import GAP, StyledText, TableData
-from leader.tui.terminal import fit_columns, truncate
+from leader.tui.table import StyledText, TableData
+from leader.tui.terminal import fit_cell, fit_columns
 
 WRAP_CONSOLE = Console()
 ScreenLine = tuple[StyledText, ...]
@@ -28,11 +28,7 @@ def wrap(text: str, width: int) -> list[str]:
 
 def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
     """Build a screen line by truncating or padding each cell to its column width, with spaces between."""
-    line: list[StyledText] = []
-    for cell, width in zip(cells, widths, strict=True):
-        text = truncate(cell.text, width)
-        line += (StyledText(text, cell.style), StyledText(" " * (width - cell_len(text)) + GAP))
-    return tuple(line)
+    return tuple(part for cell, width in zip(cells, widths, strict=True) for part in fit_cell(cell, width))
 
 
 def table_lines(table: TableData, width: int, spare_lines: int = 0) -> list[ScreenLine]:
@@ -44,7 +40,7 @@ def table_lines(table: TableData, width: int, spare_lines: int = 0) -> list[Scre
     last = max(widths)
     lines: list[ScreenLine] = []
     for row in table.rows:
-        cells, (text, style, _) = [row[index] for index in widths][:-1], row[last]
+        cells, (text, style, *_) = [row[index] for index in widths][:-1], row[last]
         parts = wrap(text, widths[last]) if spare_lines else [text]
         if len(parts) > spare_lines + 1:
             parts[spare_lines:] = [" ".join(parts[spare_lines:])]

@@ -5,11 +5,11 @@ Horizontal positions are percentages and vertical ones are pixels, so the text k
 
 from collections.abc import Iterator, Mapping
 
-from leader.base.clock import utc_iso
 from leader.base.sanitize import printable
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobRunSummary
 from leader.tui.job_list import FAILURE_MARK, RUN_MARKS, SKIPPED_STATES, STATE_STYLES, JobStatusPresenter
+from leader.tui.local_time import local_time
 from leader.tui.web.markup import Html, element, join, legend
 
 MAX_BARS = 10
@@ -69,7 +69,7 @@ def _labels(run: JobRunSummary, attempts: int) -> Iterator[str]:
 def _bar(job: JobStatusPresenter, run: JobRunSummary, index: int, longest_ms: int, labels: list[str]) -> Html:
     """Draw one run with its duration above and its labels below. A run without a duration has no bar."""
     middle = (index + 0.5) * SLOT_PERCENT
-    parts = [element("title", printable(f"{utc_iso(run.started_ms)}: {run.state}"))]
+    parts = [element("title", printable(f"{local_time(run.started_ms)}: {run.state}"))]
     if (duration_ms := job.duration_ms(run)) is not None:
         height = max(MIN_BAR_PX, round(MAX_BAR_PX * duration_ms / longest_ms))
         top, left = BASELINE_PX - height, middle - BAR_PERCENT / 2

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from leader.base.clock import utc_iso
 from leader.tui.formatting import cell
 from leader.tui.jobs import cluster_warnings
+from leader.tui.local_time import local_time
 from leader.tui.verdict import REMINDER_STYLE, SEVERITY_COLOURS, verdict_sentences
 from leader.tui.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.tui.web.job_page import job_page
@@ -21,7 +21,7 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
         f", job {query.job}" if query.job else ""
     )
     # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
-    messages = [] if query.job else verdict_sentences(verdict)
+    messages = [] if query.job else verdict_sentences(verdict, is_terminal=True)
     warnings = cluster_warnings(data.jobs, verdict.problems if query.job else ())
     header = element(
         "header",
@@ -59,7 +59,7 @@ def _head(title: str, query: WebPageQuery) -> Iterator[Html]:
 
 def _refresh_line(data: WebPageData, query: WebPageQuery) -> Html:
     """Return the time of the data, with a link that turns refreshing off or on."""
-    origin = cell(f"as of {utc_iso(data.problems.now_ms)} on {data.view.node}").text
+    origin = cell(f"as of {local_time(data.problems.now_ms)} on {data.view.node}").text
     label, every = ("stop refreshing", 0) if query.every else ("refresh automatically", DEFAULT_REFRESH_S)
     return element(
         "p",

@@ -51,7 +51,7 @@ def test_80_columns_show_one_line_per_job_with_node_and_schedule() -> None:
 def test_wide_terminal_also_shows_crontab_line_and_command() -> None:
     """A long command is truncated."""
     row = render(job_table(SUMMARIES, {LINE: "/bin/archive " + "x" * 99}), width=120).splitlines()[1]
-    assert "cron.d/jobs:2  /bin/archive xxx" in row
+    assert "cron.d/jobs:2  archive xxx" in row
     assert row.endswith("…")
 
 
@@ -90,7 +90,7 @@ def test_active_run_after_interruption_shows_elapsed_time_and_a_note() -> None:
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        ({"last_success_ms": WALL_MS - 7_200_000}, "last success 2h ago, at 2026-11-25T05:52:10Z"),
+        ({"last_success_ms": WALL_MS - 7_200_000}, "last success 2h ago, at 2026-11-25 05:52:10 UTC"),
         ({}, "no successful run is recorded"),
     ],
 )

@@ -153,7 +153,7 @@ def test_overview_has_tables_of_jobs_elections_servers_nodes_and_history() -> No
     assert disabled["Next run"] == "disabled"
     assert page.texts("small") == ["disabled by root on web-1 for another 1h: audit"]
     assert page.find("div")[0].texts("span") == ["1 failing", "1 disabled", "2 without a result"]
-    assert "as of 2026-11-25T07:52:10Z on web-2" in page.text
+    assert "as of 2026-11-25 07:52:10 UTC on web-2" in page.text
 
 
 @pytest.mark.parametrize("problems", [(), PROBLEMS.problems, (Problem("no-leader", "vacant", "critical"),)])
