@@ -32,7 +32,7 @@ from tests.support.ports import free_port
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
 WIDTH, PAGE_WIDTH_PX = 106, 1120
-TOP_SIZE = (120, 28)
+TOP_SIZE = (100, 14)
 CRONTAB = """\
 SHELL=/usr/bin/leader-once
 * * * * *    root  LEADER_JOB=send-mail LEADER_OVERLAP=skip sleep 2
@@ -141,7 +141,7 @@ async def draw_top(node: Node) -> str:
     """Capture the screen of `leader top` as SVG."""
     app = TopApp(DashboardSocketClient(str(node.socket), 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
-        await eventually(lambda: app.state.history.leaderships and app.state.jobs and app.state.job_status)
+        await eventually(lambda: app.state.history.leaderships and app.state.job_status)
         await pilot.pause()
         return without_font(app.export_screenshot(title="leader top"))
 

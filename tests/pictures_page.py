@@ -11,7 +11,7 @@ from tests.support.browser import Page
 FAMILY = "system-ui, 'DejaVu Sans', Verdana, sans-serif"
 READ_LAYOUT = r"""
 (() => {
-  const boxes = [], texts = [];
+  const boxes = [], texts = [], drawings = [];
   const addBox = (x, y, width, height, fill) => {
     if (width && height && fill !== "rgba(0, 0, 0, 0)") boxes.push({x, y, width, height, fill});
   };
@@ -28,8 +28,17 @@ READ_LAYOUT = r"""
       line.width = right - line.x;
     }
   };
+  const addDrawing = (svg, box) => {
+    const copy = svg.cloneNode(true), copies = copy.querySelectorAll("rect, path, line, text");
+    svg.querySelectorAll("rect, path, line, text").forEach((shape, index) => {
+      for (const name of ["fill", "stroke", "stroke-width", "font-size", "text-anchor"])
+        copies[index].setAttribute(name, getComputedStyle(shape).getPropertyValue(name).replaceAll('"', ""));
+    });
+    for (const [name, value] of Object.entries(box)) copy.setAttribute(name, value.toFixed(1));
+    drawings.push(copy.outerHTML);
+  };
   for (const element of document.body.querySelectorAll("*")) {
-    if (!element.checkVisibility()) continue;
+    if (!element.checkVisibility() || element.ownerSVGElement) continue;
     const css = getComputedStyle(element), {x, y, width, height} = element.getBoundingClientRect();
     const [top, right, bottom, left] = ["Top", "Right", "Bottom", "Left"].map(
       side => parseFloat(css[`border${side}Width`]));
@@ -38,14 +47,15 @@ READ_LAYOUT = r"""
     addBox(x + width - right, y, right, height, css.borderRightColor);
     addBox(x, y + height - bottom, width, bottom, css.borderBottomColor);
     addBox(x, y, left, height, css.borderLeftColor);
+    if (element instanceof SVGElement) addDrawing(element, {x, y, width, height});
     const style = `fill:${css.color};font-size:${css.fontSize};font-weight:${css.fontWeight};`
       + `text-decoration:${css.textDecorationLine}`;
     for (const node of element.childNodes) if (node instanceof Text) addLines(node, style);
   }
-  return {boxes, texts, height: document.body.getBoundingClientRect().height};
+  return {boxes, texts, drawings, height: document.body.getBoundingClientRect().height};
 })()
 """
-"""Lists the backgrounds, the borders and the lines of text, with their positions."""
+"""Lists the backgrounds, the borders, the lines of text and the inline SVGs, with their positions."""
 
 
 def page_as_svg(page: Page, url: str, width: int) -> str:
@@ -58,6 +68,7 @@ def page_as_svg(page: Page, url: str, width: int) -> str:
         '<rect width="100%" height="100%" rx="6" fill="#fff" stroke="#888"/>',
         *map(_box, layout["boxes"]),
         *map(_text, layout["texts"]),
+        *layout["drawings"],
         "</svg>\n",
     ]
     return "\n".join(elements)

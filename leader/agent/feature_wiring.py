@@ -260,6 +260,7 @@ class FeatureWiring:
         scope.listen(agent.jobs.runs.run_listeners, recorder.on_reported_runs)
         scope.add_task(recorder.run)
         scope.add_task(service.copier.run)
+        scope.add_task(service.summarizer.run)
         scope.add_task(outputs.write_claims)
         scope.add_task(outputs.expire)
         scope.add_task(partial(channel.serve, service.respond))

@@ -1,31 +1,52 @@
 """The route of the web page."""
 
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 
+from leader.agent.supervisor import SupervisedFeature
+from leader.base.sanitize import is_valid_name
 from leader.base.steps import Steps
-from leader.server.http import HttpRequest, HttpResponse, error_response, sliced
+from leader.run_log.service import RunLogService
+from leader.server.http import HttpRequest, HttpResponse, error_response, respond_in_slices
 from leader.server.router import FeatureRoutes
 from leader.tui.web.assets import POLICY
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 
 HEADERS = (("Content-Security-Policy", POLICY), ("X-Content-Type-Options", "nosniff"))
+RUN_LOG_TIMEOUT_S = 2
+"""A slow disk must not hide the verdict. Other TCP clients, such as Prometheus, wait meanwhile."""
 
 
-def register_page_route(routes: FeatureRoutes, read_data: Callable[[str], Steps[WebPageData]]) -> None:
+def register_page_route(
+    routes: FeatureRoutes,
+    read_data: Callable[[str], Steps[WebPageData]],
+    run_log: SupervisedFeature[RunLogService],
+) -> None:
     """Register the page. `read_data` collects the data for the named job, or for the overview if it is ""."""
 
-    def render(query: WebPageQuery) -> Steps[HttpResponse]:
-        data = yield from read_data(query.job)
-        body = write_page(data, query).encode()
-        status = 404 if query.job and not data.jobs.jobs else 200
-        return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")
+    async def produce(request: HttpRequest, query: WebPageQuery) -> HttpResponse:
+        # The log comes first, because the leadership must be read in the last step (rule R6).
+        day, runs = None, None
+        if not query.job:
+            day = await run_log.call_async(lambda log: log.summarizer.get(RUN_LOG_TIMEOUT_S), None)
+        elif is_valid_name(query.job):
+            runs = await run_log.call_async(lambda log: log.list_for_page(query.job, RUN_LOG_TIMEOUT_S), None)
+
+        def render() -> Steps[HttpResponse]:
+            data = replace((yield from read_data(query.job)), day=day, runs=runs)
+            body = write_page(data, query).encode()
+            status = 404 if query.job and not data.jobs.jobs else 200
+            return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")
+
+        return await respond_in_slices(request, render())
 
     def page(request: HttpRequest) -> HttpResponse:
         try:
             query = WebPageQuery.parse(request.query)
         except ValueError as error:
             return error_response(400, str(error))
-        return sliced(request, lambda: render(query))
+        return HttpResponse(200, produce=partial(produce, request, query), outlasts_eof=True)
 
     routes.get("/", page)

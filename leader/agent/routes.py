@@ -169,7 +169,7 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     register_metrics_route(
         routes_of(features.metrics), partial(_job_metrics, agent), partial(_metrics_snapshot, agent)
     )
-    register_page_route(routes_of(features.page), partial(_page_data, agent))
+    register_page_route(routes_of(features.page), partial(_page_data, agent), features.run_log)
 
 
 def _leadership(driver: ElectionDriver, election: str) -> LeadershipStatus:
@@ -353,4 +353,7 @@ def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:
         trends = features.job_trend.call(lambda feature: feature.report(job), JobTrendReport()).trends
         return replace(data, run_notes=notes, trends=trends)
     safeguards = features.safeguards.call(lambda safeguards: safeguards.report(), None)
-    return replace(data, safeguards=safeguards and _safeguards(agent, safeguards))
+    services = features.service_failover.call(
+        lambda _: read_services(agent.cluster, view, agent.registry, features), None
+    )
+    return replace(data, safeguards=safeguards and _safeguards(agent, safeguards), services=services or ())

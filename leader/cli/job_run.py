@@ -5,7 +5,6 @@ import shlex
 
 from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
-from leader.base.clock import utc_iso
 from leader.base.sanitize import name_argument
 from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import LeadershipStatus
@@ -23,15 +22,8 @@ from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.once import force_warning
 from leader.model.inventory import CronGuardCommand
-from leader.model.job_status import JobRunSummary, JobStatus, JobStatusReport
-from leader.model.runs import RunState
-from leader.tui.formatting import short_duration
-
-RESULT_VERBS: dict[str, str] = {
-    RunState.DONE: "succeeded",
-    RunState.FAILED: "failed",
-    RunState.RUNNING: "is running",
-}
+from leader.model.job_status import JobStatus, JobStatusReport
+from leader.tui.logged_runs import describe_run
 
 
 def run_job(
@@ -51,30 +43,43 @@ def run_job(
         check_destination_template(ssh)
     report = fetch_job_status(agent, name)
     job = _select_job(report.jobs, name, election)
-    options = [f"--{key}={value}" for key, value in (("election", election), ("line", location)) if value]
-    arguments = [*options, "--", name] if name.startswith("-") else [name, *options]
-    command = ["leader", "job", "run", *arguments]
+    command = _command(name, election, location)
     if not force:
         leadership = agent.leadership(job.election)
         if refusal := _cluster_refusal(report, leadership, command, has_ssh=bool(ssh)):
             raise Refused(refusal)
         if ssh and not leadership.leader:
             return _run_on_leader(job, leadership.holder, ssh, command)
-    local = _select_line(_runnable_lines(job, report.node, agent.socket_path), location)
-    if local.line.stray_percents or local.line.character_fixes:
-        raise Refused(f"cron does not run {local.guard.location} as it is meant: see `leader doctor`")
+    local = _local_line(job, report.node, agent.socket_path, location)
     if force:
         print_note(f"warning: {force_warning(job.running)}")
     print_note(f"running {local.guard.location} as {local.guard.user}")
     return _report_result(agent, job, run_line(local, "--force" if force else "--manual"))
 
 
-def describe_run(name: str, run: JobRunSummary) -> str:
-    """Describe a run's result, node and time."""
-    verb = RESULT_VERBS.get(run.state, f"was {run.state}")
-    code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""
-    duration = "" if run.duration_ms is None else f" after {short_duration(run.duration_ms)}"
-    return f"{name} {verb} on {run.node}{code}{duration} (started {utc_iso(run.started_ms)})"
+def check_local_run(agent: Client, name: str, election: str) -> None:
+    """Raise the `LeaderError` with which `run_job` would refuse to start the job on this node, if any."""
+    report = fetch_job_status(agent, name)
+    job = _select_job(report.jobs, name, election)
+    command = _command(name, election if len(report.jobs) > 1 else None, "")
+    leadership = agent.leadership(election)
+    if leadership.holder and not leadership.leader:
+        raise Refused(f"{leadership.holder} leads, so run this there: {shlex.join(command)}")
+    if refusal := _cluster_refusal(report, leadership, command, has_ssh=False):
+        raise Refused(refusal)
+    _local_line(job, report.node, agent.socket_path, "")
+
+
+def _command(name: str, election: str | None, location: str) -> list[str]:
+    options = [f"--{key}={value}" for key, value in (("election", election), ("line", location)) if value]
+    return ["leader", "job", "run", *([*options, "--", name] if name.startswith("-") else [name, *options])]
+
+
+def _local_line(job: JobStatus, node: str, socket: str, location: str) -> LocalJobCrontabLine:
+    local = _select_line(_runnable_lines(job, node, socket), location)
+    if local.line.stray_percents or local.line.character_fixes:
+        raise Refused(f"cron does not run {local.guard.location} as it is meant: see `leader doctor`")
+    return local
 
 
 def _select_job(jobs: tuple[JobStatus, ...], name: str, election: str | None) -> JobStatus:

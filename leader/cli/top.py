@@ -8,13 +8,16 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import typer
 
 from leader.api.async_transport import fetch
+from leader.api.client import Client
 from leader.api.job_control import METHOD_NOT_ALLOWED
 from leader.api.transport import (
+    BAD_REQUEST,
     NOT_FOUND,
     OK,
     check_control_response,
@@ -25,11 +28,15 @@ from leader.api.transport import (
 )
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
+from leader.base.scheduling import run_in_thread
 from leader.cli.control import SocketOption, TimeoutOption, make_client
-from leader.cron.job_lines import read_commands
+from leader.cli.job_log.logs import follow_run_output
+from leader.cli.job_run import check_local_run
+from leader.cron.command_labels import JobLabels
+from leader.cron.job_lines import read_commands, read_labels
 from leader.errors import AgentUnreachable, LeaderError, UsageError
 from leader.fastpath import parse_response, quote
-from leader.model.job_status import JobStatusReport
+from leader.model.job_status import JobRunSummary, JobStatus, JobStatusReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 
@@ -38,10 +45,13 @@ MONOCHROME_TERMINALS = ("vt100", "vt102", "vt220", "linux-m", "xterm-mono")
 MAX_LINE_BYTES = 64 * 1024 * 1024
 CONTROL_TIMEOUT_S = 60.0
 """The timeout of control requests. A hand-over waits this long at most for jobs to exit."""
+LOG_TIMEOUT_S = 10.0
+"""The timeout of requests for which the agent reads its disk, or asks another node."""
+MAX_RUNS = 500
 
 
 def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
-    """Watch elections, nodes, Redis servers, events and jobs; step down, pause or resume. ? shows help."""
+    """Watch the cluster, its jobs, their runs and their output; step down, pause or resume. ? shows help."""
     agent = make_client(socket, timeout)
     terminal = os.environ.get("TERM", "")
     if not (sys.stdin.isatty() and sys.stdout.isatty()) or terminal in DUMB_TERMINALS:
@@ -81,6 +91,8 @@ class DashboardSocketClient:
     def __init__(self, socket_path: str, timeout_s: float) -> None:
         self._path = socket_path
         self._timeout_s = timeout_s
+        self._blocking_client = Client(socket_path, max(timeout_s, LOG_TIMEOUT_S))
+        """For the code that `leader job` shares, which runs in a thread."""
 
     async def status(self) -> Mapping[str, Any]:
         """Request the agent's status."""
@@ -105,6 +117,41 @@ class DashboardSocketClient:
         with suppress(UnsupportedApiRouteError):
             return await self._request(f"/v1/job-attempts/{quote(job)}")
         return {}
+
+    async def runs(self, job: JobStatus) -> Mapping[str, Any]:
+        """Request the job's newest runs from the run log."""
+        target = f"/v1/runs/{quote(job.job)}?election={quote(job.election)}&limit={MAX_RUNS}"
+        return self._check(*await self._send(target, None, self._blocking_client.timeout))
+
+    async def run_output(self, job: JobStatus, run: JobRunSummary) -> AsyncIterator[tuple[str, str]]:
+        """Yield a run's output and the notes on it, until the run ends."""
+        pieces = follow_run_output(self._blocking_client, job, run)
+        while piece := await run_in_thread(lambda: next(pieces, None)):
+            if piece.text or piece.note:
+                yield piece.text, piece.note
+
+    async def services(self) -> Mapping[str, Any] | None:
+        """Fetch the services; return None if the agent is too old or that feature is down."""
+        with suppress(AgentRejectedRequestError):
+            return await self._request("/v1/services")
+        return None
+
+    async def check_allowed(self, target: str) -> None:
+        """Raise an error if the agent lacks this control route, or denies it to this user.
+
+        Only the agent knows who may control it. Every version checks that before it parses the body, and
+        parses the body before it acts. So a body that is no JSON object gets the answer and changes nothing.
+        """
+        status, content = await self._send(target, b"[]", self._blocking_client.timeout)
+        if status != BAD_REQUEST:
+            self._check(status, content)
+
+    async def check_run(self, job: str, election: str) -> None:
+        """Raise an error if `leader job run` would refuse to run the job here."""
+        try:
+            await run_in_thread(partial(check_local_run, self._blocking_client, job, election))
+        except LeaderError as error:
+            raise AgentRejectedRequestError(f"leader job run cannot start it here: {error}") from error
 
     async def annotations(self, job: str = "") -> Mapping[str, Any]:
         """Fetch the annotations of the cluster or of one job; empty if the agent cannot tell."""
@@ -154,6 +201,10 @@ class DashboardSocketClient:
         """Read the jobs' commands from the local crontabs."""
         return read_commands(report)
 
+    def read_labels(self, report: JobStatusReport) -> JobLabels:
+        """Read the labels of the jobs with generated names from the local crontabs."""
+        return read_labels(report)
+
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
         """Stream a status snapshot followed by change events."""
         try:
@@ -190,15 +241,21 @@ class DashboardSocketClient:
 
         A request with a `payload`, such as one to pause the node, is a POST and has a 60-second timeout.
         """
-        deadline_ns = now_ns() + int((self._timeout_s if payload is None else CONTROL_TIMEOUT_S) * SECOND_NS)
-        body = None if payload is None else json.dumps(payload).encode()
+        if payload is None:
+            return self._check(*await self._send(target, None, self._timeout_s))
+        return self._check(*await self._send(target, json.dumps(payload).encode(), CONTROL_TIMEOUT_S))
+
+    async def _send(self, target: str, body: bytes | None, timeout_s: float) -> tuple[int, dict[str, Any]]:
+        deadline_ns = now_ns() + int(timeout_s * SECOND_NS)
         try:
             status, response = await fetch(self._path, target, deadline_ns, body)
-            content = parse_json_object(response)
+            return status, parse_json_object(response)
         except AgentUnreachable as error:
             raise AgentOfflineError(str(error)) from error
         except ValueError as error:
             raise AgentOfflineError(str(unreachable_error(self._path, error))) from error
+
+    def _check(self, status: int, content: dict[str, Any]) -> Mapping[str, Any]:
         if status in (NOT_FOUND, METHOD_NOT_ALLOWED) and not content.keys() & {"matches", "elections"}:
             raise UnsupportedApiRouteError("the agent runs an older version that cannot do this: reload it")
         try:

@@ -6,16 +6,25 @@ are a stored format. The labels are only displayed, and their rules may change.
 
 import os
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from os.path import commonprefix
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from leader.jobs.line_name import leading_assignments, looks_generated, main_program, split_commands
 from leader.jobs.start import is_assignment
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 
+
+class JobLabel(NamedTuple):
+    """A shortened command, and its form for a column in which that would be cut before it differs."""
+
+    text: str = ""
+    narrow_text: str = ""
+
+
 Key = TypeVar("Key")
-JobLabels = Mapping[tuple[str, str], str]
+JobLabels = Mapping[tuple[str, str], JobLabel]
 """The label of each job with a generated name, by name and election. Empty if its line is unreadable."""
 DISTINCT_CHARS = 20
 """Labels should differ within this many characters, since a narrow column cuts them soon after."""
@@ -28,6 +37,8 @@ LAUNCHERS = (("bundle", "exec"), ("poetry", "run"), ("pipenv", "run"), ("uv", "r
 INTERPRETER = re.compile(r"(php|python|ruby|perl|node|sh|bash|cronic|run-one)[0-9.]*")
 DIRECTORY = re.compile(r"^(-[\w-]+=)?(?:[/.~$]|\w+://)[^\s?]*/(?=[^/?])")
 """The directories of a path or URL, also in an option. A bare `cache/clear` is usually the name of a task."""
+DESCRIPTOR = re.compile(rb"(?<=\s)\d(?=[<>])")
+"""The first digit of `2>&1`. The tokenizer of the stored names takes it for an argument."""
 WORD = re.compile(r"[\w.-]+")
 
 
@@ -46,20 +57,28 @@ def may_be_unnamed(job: JobStatus) -> bool:
     return looks_generated(job.job) and any(line.guard != "once" for line in job.lines)
 
 
-def distinct_labels(commands: Mapping[Key, str]) -> dict[Key, str]:
-    """Shorten the commands, so that different ones differ near their beginning."""
-    labels = {key: shorten_command(command) for key, command in commands.items()}
+def distinct_labels(commands: Mapping[Key, str]) -> dict[Key, JobLabel]:
+    """Shorten the commands, so that different ones stay different."""
+    texts = _without_duplicates(
+        {key: shorten_command(command) for key, command in commands.items()}, commands
+    )
+    narrow = dict(texts)
     for _ in range(MAX_DEPTH):
-        for keys in _equal_beginnings(labels, DISTINCT_CHARS):
-            labels.update(zip(keys, _without_common_start([labels[key] for key in keys]), strict=True))
-    # The same task of two sites differs only in what was left out, such as a directory.
+        for keys in _equal_beginnings(narrow, DISTINCT_CHARS):
+            narrow.update(zip(keys, _without_common_start([narrow[key] for key in keys]), strict=True))
+    return {key: JobLabel(texts[key], text) for key, text in _without_duplicates(narrow, commands).items()}
+
+
+def _without_duplicates(labels: Mapping[Key, str], commands: Mapping[Key, str]) -> dict[Key, str]:
+    """Begin equal labels with a word that was left out. The same task of two sites differs in a directory."""
+    distinct = dict(labels)
     for keys in _equal_beginnings(labels, None):
         words = [WORD.findall(commands[key]) for key in keys]
-        shared = set(words[0]).intersection(*words)
+        counts = Counter(word for of_command in words for word in set(of_command))
         for key, of_command in zip(keys, words, strict=True):
-            if own := [word for word in of_command if word not in shared]:
-                labels[key] = f"{own[0]}: {labels[key]}"
-    return labels
+            if own := [word for word in of_command if counts[word] < len(keys)]:
+                distinct[key] = f"{min(own, key=counts.__getitem__)}: {labels[key]}"
+    return distinct
 
 
 def _equal_beginnings(labels: Mapping[Key, str], length: int | None) -> list[list[Key]]:
@@ -82,10 +101,11 @@ def _without_common_start(labels: list[str]) -> list[str]:
 
 def shorten_command(command: str) -> str:
     """Return a line's programs and arguments, without guards, settings, directories and redirections."""
-    commands = split_commands(os.fsencode(command))
+    commands = split_commands(DESCRIPTOR.sub(b"", os.fsencode(command)))
     # A line may consist of commands that usually only prepare another one, such as `echo`.
-    found = list(_main_commands(commands, MAX_DEPTH)) or [_without_guard(words) for words in commands[-1:]]
-    text = "; ".join(" ".join(_shorten_words(words)) for words in found)
+    found = list(_main_commands(commands, MAX_DEPTH)) or list(map(_without_guard, commands))
+    shortened = (list(_shorten_words(words)) for words in found)
+    text = "; ".join(" ".join(words) for words in shortened if words[0] not in ("", "cd", "leader"))
     return os.fsdecode(text.encode("latin-1"))
 
 

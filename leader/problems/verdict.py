@@ -87,7 +87,7 @@ def _fold_lost_runs(problems: list[Problem]) -> Problem:
     states = " or ".join(sorted({problem.subject for problem in problems}, reverse=True))  # missed first
     count = format_count(len(jobs), "recovered job")
     message = f"{count} had {states} runs in the last hour: {list_names(jobs)}"
-    return Problem(ProblemKind.LOST_RUNS, message, command="leader jobs")
+    return Problem(ProblemKind.LOST_RUNS, message, command="leader jobs", jobs=tuple(jobs))
 
 
 def count_problems(count: int) -> str:

@@ -4,5 +4,7 @@ Read `service.py` first. Rows take this way:
 
     job histories -> recorder.py -> run_table.py <- copier.py <- peers.py <- other nodes
 
+`summarizer.py` reduces the last day of them for the web page.
+
 Output goes from a guard through `routes.py` and `output_log.py` into `output_table.py`.
 """

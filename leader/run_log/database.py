@@ -34,6 +34,7 @@ PRAGMA journal_mode = WAL;
 PRAGMA synchronous = NORMAL;
 PRAGMA journal_size_limit = 4194304;
 PRAGMA cache_size = -256;
+PRAGMA temp_store = MEMORY;
 PRAGMA secure_delete = ON;
 """
 _SYSTEM_ERRORS = tuple(

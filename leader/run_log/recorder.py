@@ -166,6 +166,17 @@ class RunRecorder:
         async with self._lock:
             return await self._call(function)
 
+    async def read_unflushed(self) -> tuple[list[Period], list[LoggedRun]]:
+        """Return the covered periods and the queued rows, for a reader that must cause no write.
+
+        Raises:
+            LogUnavailableError: the file cannot be read.
+        """
+        async with self._lock:
+            if self.coverage and not self._unread:
+                self._extend_coverage()
+            return self.coverage or await self._call(run_table.read_coverage), list(self._pending.values())
+
     async def add_copied(self, runs: list[run_table.ExportedRun], periods: list[Period]) -> None:
         """Write a peer's rows, which complete the log for `periods`, or raise `LogUnavailableError`."""
         async with self._lock:

@@ -5,6 +5,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
+from itertools import pairwise
 
 from leader.base import clock
 from leader.base.scheduling import run_in_slices
@@ -21,8 +22,10 @@ from leader.run_log.logged_run import LoggedRun, decode_job_key
 from leader.run_log.output_log import OutputLog, OutputRequest, decode_page
 from leader.run_log.peers import Content, PeerChannel
 from leader.run_log.recorder import JobHistories, RunRecorder
-from leader.run_log.run_table import RunQuery
+from leader.run_log.run_table import FoundRuns, RunQuery
+from leader.run_log.summarizer import DaySummarizer
 
+PAGE_RUNS = 100
 FETCH_TIMEOUT_S = 8
 """Shorter than the commands' timeout, so that they name the node that is at fault."""
 
@@ -43,6 +46,7 @@ class RunLogService:
         self.outputs = outputs
         self.channel = channel
         self.copier = RunLogCopier(recorder, channel, lambda: cluster.nodes_with(RUN_LOG) & cluster.alive())
+        self.summarizer = DaySummarizer(recorder, histories, cluster)
         self._node = node
         self._recorder = recorder
         self._histories = histories
@@ -50,17 +54,23 @@ class RunLogService:
         self._listing_turn = asyncio.Lock()
         """Anyone may list runs. Their queries wait here, so that at most one is ahead of a write."""
 
-    async def list_runs(self, query: RunQuery) -> RunListing:
-        """Return the runs that match a query, or raise `LogUnavailableError`."""
+    async def list_runs(self, query: RunQuery, *, may_write: bool = True) -> RunListing:
+        """Return the runs that match a query, or raise `LogUnavailableError`.
+
+        Without `may_write`, the query may only name a job and a limit.
+        """
         recorder = self._recorder
         await self._histories.wait_synced()
         async with self._listing_turn:
             now_ms = clock.wall_ms()
-            with suppress(LogUnavailableError):  # the older runs can still be read
-                await recorder.flush()
-            coverage = recorder.coverage or await recorder.read(run_table.read_coverage)
+            if may_write:
+                with suppress(LogUnavailableError):  # the older runs can still be read
+                    await recorder.flush()
+            coverage, unwritten = await recorder.read_unflushed()
             is_asking = self.copier.is_asking
             found = await recorder.read(partial(run_table.find, query=query))
+            if not may_write:
+                found = _with_unwritten(found, unwritten, query)
             alive = self._cluster.alive() if self._histories.has_majority() else None
             runs = await run_in_slices(collect(partial(self._display, alive), found.runs), owner=self)
         listed = Period(found.runs[-1].tick_ms if found.has_more else query.since_ms, query.until_ms)
@@ -75,6 +85,13 @@ class RunLogService:
             is_copying=self.copier.has_found_runs or (is_asking and bool(gaps)),
             storage_problem=recorder.database.problem,
         )
+
+    async def list_for_page(self, job: str, timeout_s: float) -> RunListing | None:
+        """Return a job's newest runs without writing anything, or None if the log cannot be read in time."""
+        with suppress(LogUnavailableError, TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                return await self.list_runs(RunQuery(job, limit=PAGE_RUNS), may_write=False)
+        return None
 
     async def has_job(self, job: str) -> bool:
         """Return whether the log has a run of this job, or raise `LogUnavailableError`."""
@@ -138,3 +155,18 @@ class RunLogService:
             case "runs":
                 return await self.copier.respond_with_runs(request)
         raise ValueError("unknown request")
+
+
+def _with_unwritten(found: FoundRuns, unwritten: list[LoggedRun], query: RunQuery) -> FoundRuns:
+    """Merge the queued rows of a query's job into its result, as writing them would."""
+    rows, prefix = {run.key: run for run in found.runs}, f"{query.job}:"
+    for run in unwritten:
+        if run.job.startswith(prefix):
+            rows[run.key] = rows[run.key].merge(run) if run.key in rows else run
+    for pair in pairwise(sorted(rows.values())[-2 * query.limit :]):
+        for run, other in (pair, pair[::-1]):
+            if run.job == other.job and run.supersedes(other):
+                rows.pop(other.key, None)
+    runs = sorted((run for run in rows.values() if run.state != RunState.TAKEN), reverse=True)
+    has_more = len(runs) > query.limit or (found.has_more and bool(runs))
+    return found._replace(runs=runs[: query.limit], has_more=has_more)

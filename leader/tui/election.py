@@ -78,7 +78,7 @@ def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableDat
         TableColumn("WHY NOT", is_note=True),
     )
     for rank, node in enumerate(candidates, 1):
-        leads, reason = node.name == election.leader, _ineligibility_reason(view, election, node)
+        leads, reason = node.name == election.leader, ineligibility_reason(view, election, node)
         table.add_row(
             cell(str(rank)),
             cell(node.name, "bold" if node.name == view.node else ""),
@@ -170,7 +170,7 @@ def _has_cron_fault(node: NodeView, election: str) -> bool:
     return mentions_cron_fault(node.reason, node.name, election)
 
 
-def _ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: NodeView) -> str:
+def ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: NodeView) -> str:
     """Return the reason why a node is not eligible to lead, such as being paused, or "" if it is eligible."""
     if node.priority[election.election] == 0:
         return "it only observes: its priority is 0"

@@ -43,6 +43,11 @@ def has_only_default(elections: Iterable[ElectionView]) -> bool:
     return all(entry.election == DEFAULT_ELECTION for entry in elections)
 
 
+def election_suffix(elections: Iterable[ElectionView], *names: str) -> str:
+    """Return the text that follows a verb such as "leads": the names, or nothing if they need no mention."""
+    return "" if has_only_default(elections) else f" {list_names(list(names))}"
+
+
 def describe_leaderless(elections: Iterable[ElectionView]) -> Iterator[str]:
     """Yield one message for the elections without a leader and one for those whose leader is unknown."""
     leaderless = [election for election in elections if not election.leader]

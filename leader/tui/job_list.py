@@ -5,8 +5,9 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from leader.base.durations import SECOND_MS
+from leader.base.sanitize import printable
 from leader.base.snapshot import JobView
-from leader.cron.command_labels import DISTINCT_CHARS, JobLabels
+from leader.cron.command_labels import DISTINCT_CHARS, JobLabel, JobLabels
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import (
     CommandDifference,
@@ -20,7 +21,7 @@ from leader.model.job_status import (
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
 from leader.problems.model import REFUSAL_CODES, Problem
 from leader.tui.formatting import DEFAULT_ELECTION, cell, short_duration
-from leader.tui.table import EMPTY_VALUE, StyledText
+from leader.tui.table import EMPTY_VALUE, StyledText, TableColumn
 
 STATE_STYLES = {
     "running": "bold green",
@@ -36,7 +37,6 @@ RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", 
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
 DIFFERENCE_MARK = "*"
-MIN_LABEL_WIDTH = DISTINCT_CHARS + 4
 LONG_RUN_MS = 5 * SECOND_MS
 """A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
 
@@ -66,7 +66,7 @@ class JobStatusPresenter(NamedTuple):
     forecast: LateRunForecast | None = None
     """Whether the job's missed run will start late."""
     difference: CommandDifference | None = None
-    label: str = ""
+    label: JobLabel | None = None
     """For a job with a generated name, its shortened command or else its location."""
 
     @property
@@ -279,12 +279,33 @@ def run_mark(state: str) -> StyledText:
     )
 
 
+def labelled_name(name: StyledText, label: JobLabel | None) -> StyledText:
+    """Append a label to a generated name, which commands still need. The program is not repeated."""
+    if label is None:
+        return name
+    program = name.text.rpartition("-")[0]
+    forms = (f"{form or label.text} ".removeprefix(f"{program} ") for form in label)
+    text, narrow = (printable(f"{name.text}  {form}".rstrip()) for form in forms)
+    return StyledText(text, narrow_text=narrow)
+
+
+def name_column(names: Iterable[StyledText], min_width: int) -> TableColumn:
+    """Return a column for these results of `labelled_name`, wide enough to tell their labels apart."""
+    parts = (name.narrow_text.partition("  ") for name in names)
+    widths = [len(name + gap + label[: DISTINCT_CHARS + 1]) for name, gap, label in parts]
+    return TableColumn("JOB", min_width=max([min_width, *widths]))
+
+
 def with_labels(jobs: Iterable[JobStatusPresenter], labels: JobLabels) -> list[JobStatusPresenter]:
     """Label the jobs with generated names. In each group they follow the others, sorted by file and line."""
 
     def labelled(job: JobStatusPresenter) -> JobStatusPresenter:
         label = labels.get((job.status.job, job.status.election))
-        return job if label is None else job._replace(label=label or job.short_location)
+        return (
+            job
+            if label is None
+            else job._replace(label=label if label.text else JobLabel(job.short_location))
+        )
 
     def order(job: JobStatusPresenter) -> tuple[int, list[tuple[str, int]]]:
         return job.group(LONG_RUN_MS), [(line.file, line.number) for line in job.status.lines if job.label]

@@ -15,10 +15,11 @@ from leader.problems.model import Problem, list_names
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
-    MIN_LABEL_WIDTH,
     STATE_STYLES,
     JobStatusPresenter,
     has_refused_user,
+    labelled_name,
+    name_column,
 )
 from leader.tui.local_time import local_time, time_cell
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
@@ -40,29 +41,26 @@ RUN_COLUMNS = (
 
 def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> TableData:
     """Build the table of jobs for a terminal, with one line per job at any width."""
-    # Beside generated names, the command says which job a row is. Otherwise it only fills spare width.
-    has_labels = any(job.label for job in jobs)
+    names = [labelled_name(job.name(), job.label) for job in jobs]
     table = TableData(
-        TableColumn("JOB", min_width=28),
-        TableColumn("COMMAND", rank=1, min_width=MIN_LABEL_WIDTH),
+        name_column(names, min_width=28),
         TableColumn("ELECTION", rank=4),
         TableColumn("RECENT", rank=2),
         TableColumn("RESULT"),
         TableColumn("AGO"),
         TableColumn("NODE", rank=4, min_width=8),
         TableColumn("TOOK", rank=5),
-        TableColumn("NEXT", rank=2),
-        TableColumn("SCHEDULE", rank=5 if has_labels else 3),
+        TableColumn("NEXT", rank=1),
+        TableColumn("SCHEDULE", rank=3),
         TableColumn("LINE", rank=6),
         TableColumn("COMMAND", rank=7, min_width=20),
     )
     has_several_elections = len({job.status.election for job in jobs}) > 1
-    for job in jobs:
+    for job, name in zip(jobs, names, strict=True):
         status, run = job.status, job.displayed_run
-        command = job.label or shorten_command(next(filter(None, map(commands.get, status.lines)), ""))
+        command = "" if job.label else next(filter(None, map(commands.get, status.lines)), "")
         table.add_row(
-            job.name(),
-            cell(command, "" if job.label else "dim") if has_labels else EMPTY,
+            name,
             cell(status.election) if has_several_elections else EMPTY,
             job.recent(),
             job.result(),
@@ -72,7 +70,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
             job.next_run(),
             cell(job.schedule),
             cell(job.short_location),
-            EMPTY if has_labels else cell(command, "dim"),
+            cell(shorten_command(command), "dim"),
         )
     return table
 
@@ -218,7 +216,7 @@ def run_table(*jobs: JobStatusPresenter, notes: JobRunNotes | None = None) -> Ta
         TableColumn("ELECTION", rank=1),
         TableColumn("ATTEMPTS", rank=1),
         TableColumn("LATE", rank=1),
-        TableColumn("CAUSE"),
+        TableColumn("CAUSE", implied_value=EMPTY_VALUE),
     )
     for job in jobs:
         election = cell(job.status.election if len(jobs) > 1 else "")

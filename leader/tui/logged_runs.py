@@ -8,21 +8,25 @@ from dataclasses import asdict, replace
 
 from leader.base.clock import utc_iso
 from leader.base.sanitize import name_argument, printable
-from leader.cron.command_labels import DISTINCT_CHARS, JobLabels
+from leader.cron.command_labels import JobLabels
 from leader.model.gap import late_delay_ms
-from leader.model.job_status import JobRunNotes, JobStatus
+from leader.model.job_status import JobRunNotes, JobRunSummary, JobStatus
 from leader.model.run_log import ListedRun, RunListing, short_run_id
 from leader.model.runs import RunState
 from leader.tui.formatting import DEFAULT_ELECTION, cell, short_duration
-from leader.tui.job_list import STATE_STYLES
+from leader.tui.job_list import STATE_STYLES, labelled_name, name_column
 from leader.tui.local_time import local_time
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 
 MAX_NAMED_GAPS = 3
+RESULT_VERBS: dict[str, str] = {
+    RunState.DONE: "succeeded",
+    RunState.FAILED: "failed",
+    RunState.RUNNING: "is running",
+}
 RUN_COLUMNS = (
     TableColumn("RUN"),
     TableColumn("STARTED"),
-    TableColumn("JOB", rank=1),
     TableColumn("STATE"),
     TableColumn("NODE", rank=5, min_width=8),
     TableColumn("TOOK", rank=3),
@@ -35,24 +39,13 @@ RUN_COLUMNS = (
 )
 
 
-def logged_run_table(listing: RunListing) -> TableData:
-    """Build the table of runs."""
-    table = TableData(*RUN_COLUMNS)
-    table.rows = [run_row(run, listing.now_ms) for run in listing.runs]
-    return table
-
-
-def labelled_run_table(listing: RunListing, labels: JobLabels) -> TableData:
-    """Build the table for a terminal, where each generated name is followed by its command."""
-    run_id, started, job, *others = RUN_COLUMNS
-    job, command = (
-        TableColumn(job.title, min_width=14),
-        replace(job, title="COMMAND", min_width=DISTINCT_CHARS),
-    )
-    table = TableData(run_id, started, job, command, *others)
-    for run in listing.runs:
-        row = run_row(run, listing.now_ms)
-        table.add_row(*row[:3], cell(labels.get((run.job, run.election), "")), *row[3:])
+def logged_run_table(listing: RunListing, labels: JobLabels) -> TableData:
+    """Build the table of runs. Labels have spaces, so they are only for a terminal."""
+    names = [labelled_name(cell(run.job), labels.get((run.job, run.election))) for run in listing.runs]
+    table = TableData(*RUN_COLUMNS[:2], name_column(names, min_width=12), *RUN_COLUMNS[2:])
+    for run, name in zip(listing.runs, names, strict=True):
+        run_id, started, *others = run_row(run, listing.now_ms)
+        table.add_row(run_id, started, name, *others)
     return table
 
 
@@ -63,7 +56,6 @@ def run_row(run: ListedRun, now_ms: int) -> TableRow:
     return (
         cell(short_run_id(run.id)),
         StyledText(local_time(run.started_ms), piped_text=utc_iso(run.started_ms)),
-        cell(run.job),
         cell(run.state, STATE_STYLES.get(run.state, "")),
         cell("" if run.state == RunState.MISSED else run.node),
         StyledText(f"{elapsed}+", piped_text=elapsed)
@@ -76,6 +68,14 @@ def run_row(run: ListedRun, now_ms: int) -> TableRow:
         cell(run.stop_cause),
         cell(run.election),
     )
+
+
+def describe_run(name: str, run: JobRunSummary) -> str:
+    """Describe a run's result, node and time."""
+    verb = RESULT_VERBS.get(run.state, f"was {run.state}")
+    code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""
+    duration = "" if run.duration_ms is None else f" after {short_duration(run.duration_ms)}"
+    return f"{name} {verb} on {run.node}{code}{duration} (started {utc_iso(run.started_ms)})"
 
 
 def runs_of_job(job: JobStatus, notes: JobRunNotes, logged: Iterable[ListedRun]) -> list[ListedRun]:

@@ -1,4 +1,4 @@
-"""The line of each service in `leader status`."""
+"""The services as `leader status`, `top` and the page show them."""
 
 from collections.abc import Iterator, Sequence
 
@@ -15,9 +15,19 @@ def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> 
         parts = [f"service {name} {_describe_leader(service)}"]
         others = {state: service.nodes_in_state(state) for state in ServiceState}
         parts += (f"{state} on {list_names(nodes)}" for state, nodes in others.items() if nodes)
-        is_running = service.on_leader is not None and service.on_leader.state is ServiceState.RUNNING
-        is_fine = is_running and not others[ServiceState.FAILING]
-        yield cell("; ".join(parts), "" if is_fine else "yellow")
+        yield cell("; ".join(parts), _style(service))
+
+
+def brief_service(service: ServiceStatus) -> StyledText:
+    """Describe a service on its leader, and on other nodes only if it fails there."""
+    failing = service.nodes_in_state(ServiceState.FAILING)
+    elsewhere = f", failing on {list_names(failing)}" if failing else ""
+    return cell(f"{service.name} {_describe_leader(service)}{elsewhere}", _style(service))
+
+
+def _style(service: ServiceStatus) -> str:
+    is_running = service.on_leader is not None and service.on_leader.state is ServiceState.RUNNING
+    return "" if is_running and not service.nodes_in_state(ServiceState.FAILING) else "yellow"
 
 
 def _describe_leader(service: ServiceStatus) -> str:

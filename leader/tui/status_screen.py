@@ -8,7 +8,7 @@ from leader.problems.kinds import ProblemKind
 from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
-from leader.tui.formatting import cell, format_age, has_only_default
+from leader.tui.formatting import cell, election_suffix, format_age
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
 from leader.tui.local_time import time_cell
@@ -91,18 +91,18 @@ def _leader_lines(view: ClusterStatusView) -> Iterator[StyledText]:
     for entry in view.elections:
         elections_by_leader.setdefault(entry.leader, []).append(entry.election)
     elections_by_leader.pop("", None)  # the verdict names these elections
-
-    def named(*elections: str) -> str:
-        return "" if has_only_default(view.elections) else f" {list_names(list(elections))}"
-
-    leaders = [f"{_name(view, node)} leads{named(*led)}" for node, led in elections_by_leader.items()]
+    leaders = [
+        f"{_name(view, node)} leads{election_suffix(view.elections, *led)}"
+        for node, led in elections_by_leader.items()
+    ]
     if len(leaders) > MAX_LISTED_NAMES:
         leaders[MAX_LISTED_NAMES:] = [f"{len(leaders) - MAX_LISTED_NAMES} more leaders"]
     if leaders:
         yield cell("; ".join(leaders))
     vacant = next((entry for entry in view.elections if not entry.leader), None)
     if vacant is not None and vacant.reason and view.tolerates >= 0:
-        yield time_cell(f"this node does not lead{named(vacant.election)}: {vacant.reason}")
+        name = election_suffix(view.elections, vacant.election)
+        yield time_cell(f"this node does not lead{name}: {vacant.reason}")
 
 
 def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator[OutputPart]:

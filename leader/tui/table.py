@@ -23,6 +23,8 @@ class StyledText(NamedTuple):
     """The value in piped output, if scripts expect a different one."""
     char_styles: tuple[str, ...] = ()
     """A style for each character, in place of `style`."""
+    narrow_text: str = ""
+    """Replaces a text that does not fit its column."""
 
     def parts(self) -> "tuple[StyledText, ...]":
         """Split the text into parts that have one style each."""

@@ -6,6 +6,7 @@ All text reaches rich as `Text`, so it is never parsed as markup or emoji codes,
 import re
 from collections.abc import Collection, Iterable, Iterator
 from functools import cache
+from string import digits
 
 from rich import table as rich_table
 from rich.cells import cell_len, set_cell_size
@@ -18,6 +19,8 @@ from leader.tui.table import EMPTY_VALUE, GAP, OutputPart, StyledText, TableData
 
 INDENT = "  "
 LIST_MARKER = re.compile(r"- | +(?:why: |do:  )?")
+LAST_RESORT_WIDTH = 16
+"""If the required columns alone are too wide, a long name is cut to this rather than wrap each row."""
 MAX_LAYOUT_ROWS = 40
 """Longer tables bypass the layout of `rich.table`, which is too slow for hundreds of rows."""
 
@@ -86,7 +89,8 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
             widths[index] = full[index]
     widths = dict(sorted(widths.items()))
     for index, size in widths.items():
-        widths[index] = min(full[index], size + max(0, width - _total(widths.values())))
+        min_width = min(size, LAST_RESORT_WIDTH) if columns[index].min_width else size
+        widths[index] = min(full[index], max(min_width, size + width - _total(widths.values())))
     return widths
 
 
@@ -133,7 +137,7 @@ def _grid(console: Console, table: TableData, widths: dict[int, int]) -> list[li
         ]
         return console.render_lines(grid, options) + lines
     for row in rows:
-        grid.add_row(*(to_text(row[index]) for index in widths))
+        grid.add_row(*(to_text(_truncated(row[index], width)) for index, width in widths.items()))
     return console.render_lines(grid, options)
 
 
@@ -145,13 +149,22 @@ def _cell_segments(cell: StyledText, width: int) -> list[Segment]:
 
 def fit_cell(cell: StyledText, width: int) -> tuple[StyledText, ...]:
     """Truncate or pad a cell to `width`, and append the gap between columns."""
-    text = truncate(cell.text, width)
-    return *cell._replace(text=text).parts(), StyledText(" " * (width - cell_len(text)) + GAP)
+    cell = _truncated(cell, width)
+    return *cell.parts(), StyledText(" " * (width - cell_len(cell.text)) + GAP)
+
+
+def _truncated(cell: StyledText, width: int) -> StyledText:
+    if cell_len(cell.text) <= width:
+        return cell
+    return cell._replace(text=truncate(cell.narrow_text or cell.text, width))
 
 
 def truncate(text: str, width: int) -> str:
-    """Shorten text that is wider than `width`, ending it with an ellipsis."""
-    return text if cell_len(text) <= width else set_cell_size(text, width - 1) + "…"
+    """Shorten text that is wider than `width`, ending it with an ellipsis. A number is never cut."""
+    if cell_len(text) <= width:
+        return text
+    kept = set_cell_size(text, width - 1)
+    return (kept.rstrip(digits) if text[len(kept) :][:1].isdigit() else kept) + "…"
 
 
 def _wrap(console: Console, cell: StyledText, width: int, prefix: str = "") -> Iterator[list[Segment]]:

@@ -21,9 +21,10 @@ PROBLEM_EVENTS = (
 )
 CLIPPED_TEXTS = """
 [...document.querySelectorAll("h1, h2, p, th, td")]
+    .filter(one => getComputedStyle(one).textOverflow !== "ellipsis")
     .filter(one => one.scrollWidth > one.clientWidth + 1).map(one => one.textContent)
 """
-"""Finds the texts that are wider than their element."""
+"""Finds the texts that are wider than their element, and end without an ellipsis."""
 PAGE_WIDTH = "document.scrollingElement.scrollWidth"
 BANNER = "document.getElementById('stale').textContent"
 COLOURS = "getComputedStyle(document.body).color"
@@ -45,6 +46,8 @@ def url() -> Iterator[str]:
             # The failing job is listed first. With more than ten runs, its page has both charts.
             for code in (*[0] * 10, 1):
                 run_job(leader, job, code, gap_ms=0)
+            for _ in range(10):
+                run_job(leader, "a-healthy-job-whose-name-is-wider-than-the-screen-of-a-phone")
             yield f"http://127.0.0.1:{port}/"
 
 
@@ -88,3 +91,33 @@ def test_page_refreshes_in_place_and_warns_while_offline(page: Page, url: str) -
     until(lambda: page.value(BANNER) == "", "the warning disappears", REFRESH_TIMEOUT_S)
     assert {sent["request"]["url"] for sent in page.told("Network.requestWillBeSent")} == {f"{url}?every=1"}
     page.open("about:blank", 1200, "light")  # or the next test could see one more refresh
+
+
+def test_healthy_job_takes_two_lines_on_a_phone(page: Page, url: str) -> None:
+    """Its name is long, and it has ten marks. Only the name is shortened."""
+    page.open(f"{url}?every=0&search=healthy", 360, "light")
+    cells = "[...document.querySelectorAll('.jobs td')].filter(cell => cell.checkVisibility())"
+    boxes = page.value(f"{cells}.map(cell => cell.getBoundingClientRect().toJSON())")
+    line_px = page.value("parseFloat(getComputedStyle(document.body).lineHeight)")
+    assert max(box["bottom"] for box in boxes) - min(box["top"] for box in boxes) <= 2 * line_px
+    assert page.value(f"{cells}.map(cell => cell.scrollWidth > cell.clientWidth)") == [
+        True,
+        False,
+        False,
+        False,
+    ]
+
+
+@pytest.mark.parametrize("width", [360, 1200])
+def test_picture_marks_the_failure_and_its_problem_links_to_all_runs(
+    page: Page, url: str, width: int
+) -> None:
+    """The mark keeps its size on a phone. The history has only ten of the job's twelve runs."""
+    page.open(f"{url}?every=0", width, "light")
+    assert page.value("document.querySelectorAll('.day a').length") == 3
+    mark = page.value("document.querySelector('.day .symbols').getBoundingClientRect().toJSON()")
+    assert mark["width"] >= 8
+    assert 0.85 * width < mark["right"] <= width
+    page.value("document.querySelector('header a').click()")
+    page.wait_for("Page.loadEventFired", times=2)
+    assert page.value("document.querySelectorAll('.runs tbody tr').length") == 12

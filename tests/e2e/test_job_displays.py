@@ -13,7 +13,7 @@ from tests.e2e.released import install_release
 from tests.e2e.terminal import on_terminal
 from tests.e2e.test_top import top_of
 from tests.e2e.timeouts import LONG_TIMEOUT
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab, record_runs
 from tests.support.job_api import run_job, status_of
 from tests.support.polling import until
@@ -67,7 +67,7 @@ def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
         assert "cron.d/jobs:4" in text
         assert ("hunter2" in text) is (text is listing)
         assert "pg_dump: connection" not in text
-    assert "job db-backup failed on web-1 with exit code 3" in page.partition("</header>")[0]
+    assert "db-backup</a> failed on web-1 with exit code 3" in page.partition("</header>")[0]
     job_page = send_request(str(leader.socket), "/?job=db-backup", now_ns() + MINUTE_NS)[1].decode()
     assert "leader job logs db-backup" in job_page
     assert not any(secret in job_page for secret in ("hunter2", "pg_dump"))
@@ -82,7 +82,7 @@ def test_top_opens_disables_and_clears_a_job(leader: Node) -> None:
     """The keys work in the dialog and in the pane, where the cursor follows the job to its new row."""
     with top_of(leader, leader.directory, **leader.environment) as screen:
         screen.tmux("resize-window", "-x", "80", "-y", "24")
-        screen.shows("db-backup", "next in", "disabled")
+        screen.shows("db-backup", "NEXT", "disabled")
         screen.press("5")
         screen.shows("RESULT")
         screen.press("Enter")
@@ -146,6 +146,37 @@ def test_job_displays_work_against_released_agent(node: Node, tmp_path: Path) ->
         screen.press("5", "Enter")
         screen.shows("STARTED")
         screen.press("x")
-        screen.shows("y: confirm")
-        screen.press("y")
         screen.shows("older version")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("git", "tmux")
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("commit", ["4214a6f6", "8675ac3c", None])
+def test_screens_show_recent_runs_and_the_last_failure_without_a_run_log(
+    node: Node, tmp_path: Path, commit: str | None
+) -> None:
+    """The agent is older, or cannot open its log. Checking an action does not perform it."""
+    current = node.program
+    if commit:
+        node.program = install_release(tmp_path, commit).command
+    node.config.write_text(node.config.read_text() + "[jobs]\nkeep_output = true\n")
+    (node.state / f"runs-{CLUSTER}.db").mkdir(parents=True)
+    node.start()
+    until(node.leads, "the agent leads")
+    run_job(node, "backup", 3, b"no space left\n")
+    node.program = current
+    with top_of(node, node.directory) as screen:
+        screen.shows("WARNING", "exit 3")
+        screen.press("Enter")
+        screen.shows("STARTED", "the run log is not available")
+        screen.press("Enter")
+        screen.shows("no space left", "at most the last 8 KiB")
+        screen.press("Escape")
+        screen.shows("STARTED")
+        screen.press("x")
+        screen.shows("y: confirm")
+    assert status_of(node, "backup")["disabled"] is None
+    for path in () if commit else ("/", "/?job=backup"):
+        status, page = send_request(str(node.socket), path, now_ns() + MINUTE_NS)
+        assert (status, b"run log is not available" in page, b"exit code 3" in page) == (200, True, True)

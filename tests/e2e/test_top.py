@@ -13,7 +13,9 @@ import pytest
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.e2e.terminal import on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
+from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job
 from tests.support.polling import until
 from tests.support.processes import run
 
@@ -88,10 +90,8 @@ def cluster() -> Iterator[Cluster]:
 
 
 def row(screen: Screen) -> list[str]:
-    """Return the words in the election's row."""
-    return next(
-        (line.split() for line in screen.text().splitlines() if line.startswith("default ")), [""] * 3
-    )
+    """Return the words in the header's line on the leader."""
+    return next((line.split() for line in screen.text().splitlines() if line.startswith("leader ")), [""] * 3)
 
 
 def wait_until_leader_is_shown(screen: Screen, leader: Node) -> None:
@@ -103,7 +103,7 @@ def test_step_down_key_hands_over_and_shows_new_leader_without_polling(cluster: 
     """It asks for confirmation first."""
     leader = cluster.settle()
     with top_of(leader, cluster.directory, polls=False) as screen:
-        screen.shows("ELECTIONS", f"default  {leader.name} ")
+        screen.shows("ELECTION", f"leader     {leader.name} ")
         screen.press("d")
         screen.shows("y: confirm")
         screen.press("y")
@@ -115,13 +115,12 @@ def test_top_follows_failover_agent_restart_and_resize(cluster: Cluster) -> None
     leader = cluster.settle()
     (other,) = cluster.others(leader)
     with top_of(other, cluster.directory, polls=False) as screen:
-        screen.shows("ELECTIONS", f"default  {leader.name} ", "RECENT EVENTS")
+        screen.shows("ELECTION", f"leader     {leader.name} ", "NODE")
         leader.kill()
         wait_until_leader_is_shown(screen, cluster.wait_for_leader(other_than=leader))
         screen.tmux("resize-window", "-x", "120", "-y", "40")
-        screen.shows(f"{leader.name} lost it, {other.name} leads")
         screen.press("1")
-        screen.shows("UTC", "gained", "WHY IT DOES NOT LEAD")
+        screen.shows("TIME", "gained", "WHY IT DOES NOT LEAD")
         other.kill()
         screen.shows(OFFLINE_MESSAGE, "default")
         other.start()
@@ -134,7 +133,7 @@ def test_no_color_disables_colours_but_keeps_cursor_visible(cluster: Cluster) ->
     """The cursor uses reverse video."""
     leader = cluster.settle()
     with top_of(leader, cluster.directory, NO_COLOR="1") as screen:
-        screen.shows("ELECTIONS")
+        screen.shows("ELECTION")
         screen.press("1")
         screen.shows("default", "THIS NODE IS")
         # The table may be drawn before it has the focus, and so without its cursor.
@@ -154,3 +153,29 @@ def test_top_without_terminal_exits_2_and_suggests_status(cluster: Cluster) -> N
     assert said.code == 2
     assert "leader status" in said.stderr
     assert said.stderr.count("\n") == 1
+
+
+def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> None:
+    """The job is `cat`, so the test decides when it prints and when it ends."""
+    with long_lease_cluster("ab", lease_s=10, more=LOG_OUTPUT) as cluster:
+        leader, follower = cluster.nodes.values()
+        with (
+            guarded_job(leader, "import", "echo first; cat; exit 4") as guard,
+            top_of(follower, cluster.directory, TZ="IST-5:30") as screen,
+        ):
+            screen.shows("import", "running", "IST")
+            screen.press("Enter", "Enter")
+            screen.shows("import is running on a", "first")
+            guard.stdin.write("second\x1b[2J\n")
+            screen.shows("first\nsecond\\x1b[2J")
+            assert finish_job(guard, "third").code == 4
+            screen.shows("import failed on a with exit code 4", "third")
+            screen.press("Escape")
+            screen.shows("STARTED", "IST  failed")
+            screen.press("Escape")
+            screen.shows("RECENT", "exit 4")
+            screen.press("R")
+            screen.shows("cannot start it here")
+            screen.press("p")
+            screen.shows("y: confirm")
+            assert follower.status()["pause"] is None

@@ -82,6 +82,7 @@ class LogNode:
         cluster = SimpleNamespace(
             alive=lambda: set(servers[0].channels),
             nodes_with=lambda _feature: set(servers[0].channels) - {name},
+            inventories=dict,
             nodes_without=lambda _feature: {"old"},
         )
         self.service = RunLogService(

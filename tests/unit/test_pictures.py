@@ -12,7 +12,7 @@ EXPECTED_TEXT = {
     "overview.svg": "runs the jobs",
     "page.svg": "OK: cluster prod has no problems",
     "status.svg": "prod: backup failed on web",
-    "top.svg": "next in",
+    "top.svg": "RECENT",
 }
 """A text that each picture must contain."""
 

@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, fields
 from functools import partial
@@ -19,7 +19,6 @@ from leader.api.job_control import (
 from leader.api.queries import AgentClientBase
 from leader.base.sanitize import is_valid_name, name_argument
 from leader.cli.job_log.reader import POLL_INTERVAL_S, OutputPiece, OutputUnavailableError, RunOutputReader
-from leader.cli.job_run import describe_run
 from leader.cli.output import print_note
 from leader.cron.job_lines import output_redirections
 from leader.errors import LeaderError, Refused, UsageError
@@ -28,9 +27,11 @@ from leader.model.job_status import JobOutputView, JobRunSummary, JobStatus
 from leader.model.output_chunks import UnloggedOutput
 from leader.model.run_log import OutputPage, OutputState, matches_run_id, short_run_id
 from leader.model.runs import DISABLED, SKIPPED, RunState
+from leader.tui.logged_runs import describe_run
 
 LAST_RUN = "last"
 RESULT_POLLS = 4
+REPLICATED_NOTE = f"this is at most the last {MAX_OUTPUT_BYTES // 1024} KiB of the last attempt"
 NOT_STARTED_STATES = (RunState.MISSED, SKIPPED, DISABLED)
 
 
@@ -105,6 +106,36 @@ def show_run_output(
         _print_result(agent, selected)
 
 
+def follow_run_output(agent: AgentClientBase, job: JobStatus, run: JobRunSummary) -> Iterator[OutputPiece]:
+    """Yield a run's output until it ends, for `leader top`. Errors and the reasons for silence are notes."""
+    if run.state in NOT_STARTED_STATES:
+        yield OutputPiece(0, note=f"this run did not start ({run.state}), so it has no output")
+        return
+    selected = SelectedRun(job.job, job.election, run)
+    reader = RunOutputReader(
+        partial(fetch_output_page, agent, *selected), follow=run.state == RunState.RUNNING
+    )
+    silence, has_text = "", False
+    try:
+        for piece in reader.pieces():
+            has_text |= bool(piece.text)
+            yield piece
+            if reader.is_silent and not silence:
+                silence = _explain_silence([job], run.node, reader.last_page)
+                yield OutputPiece(0, note=silence)
+    except LeaderError as error:
+        if has_text:
+            yield OutputPiece(0, note=f"the rest of the output cannot be read: {error}")
+        elif output := _fetch_replicated_end(agent, selected):
+            yield from (OutputPiece(0, output.text), OutputPiece(0, note=f"{REPLICATED_NOTE}: {error}"))
+        else:
+            yield OutputPiece(0, note=f"the output is not available: {error}")
+        return
+    if has_text and reader.last_page.unlogged:
+        reason = _explain_silence([job], run.node, reader.last_page)
+        yield OutputPiece(0, note=f"not all output is logged: {reason}")
+
+
 def _print_text(reader: RunOutputReader, heading: str, explain: Callable[[OutputPage], str]) -> None:
     """Print a heading and the output as it arrives. Notes go to standard error, and each begins a line."""
     summary, is_line_open = "", False
@@ -158,16 +189,22 @@ def _print_json(
     print(json.dumps(document))
 
 
+def _fetch_replicated_end(agent: AgentClientBase, selected: SelectedRun) -> JobOutputView | None:
+    with suppress(LeaderError):
+        output = fetch_job_output(agent, selected.job, selected.election)
+        if output.run.id == selected.run.id and output.text:
+            return output
+    return None
+
+
 def _show_replicated_end(
     agent: AgentClientBase, selected: SelectedRun, reason: str, *, as_json: bool
 ) -> None:
     """Print the copy that every node has of a job's last failure, or else raise `Refused` with `reason`."""
-    output: JobOutputView | None = None
-    with suppress(LeaderError):
-        output = fetch_job_output(agent, selected.job, selected.election)
-    if output is None or output.run.id != selected.run.id or not output.text:
+    output = _fetch_replicated_end(agent, selected)
+    if output is None:
         raise Refused(f"the output of run {short_run_id(selected.run.id)} is not available: {reason}")
-    note = f"this is at most the last {MAX_OUTPUT_BYTES // 1024} KiB of the last attempt: {reason}"
+    note = f"{REPLICATED_NOTE}: {reason}"
     if as_json:
         pieces = OutputPiece(0, note=note), OutputPiece(0, output.text)
         _print_json(selected, pieces, truncated=output.truncated, is_complete=False)

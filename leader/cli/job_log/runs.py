@@ -16,7 +16,7 @@ from leader.jobs.line_name import looks_generated
 from leader.jobs.options import parse_arguments
 from leader.model.inventory import CronGuardCommand
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
-from leader.tui.logged_runs import labelled_run_table, listing_notes, logged_run_table
+from leader.tui.logged_runs import listing_notes, logged_run_table
 
 MAX_LIMIT = 500_000
 """All that a log can hold."""
@@ -105,10 +105,7 @@ def show_runs(
     if not listing.runs:
         print_note(_untracked_job_note(agent, job) or "; ".join(["no logged run matches", *notes]))
         return
-    if sys.stdout.isatty():
-        show(labelled_run_table(listing, {} if job else _fetch_labels(agent, listing)))
-    else:
-        show(logged_run_table(listing))
+    show(logged_run_table(listing, _fetch_labels(agent, listing) if sys.stdout.isatty() and not job else {}))
     sys.stdout.flush()
     for note in notes:
         print_note(note)

@@ -13,30 +13,18 @@ from textual.widgets import Static
 
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
-from leader.model.job_status import JobStatus
 from leader.problems.safeguards import Safeguard, SafeguardReport
-from leader.tui.job_list import RUN_MARKS_LEGEND
+from leader.tui.formatting import election_suffix
+from leader.tui.job_list import RUN_MARKS_LEGEND, JobStatusPresenter
 from leader.tui.safeguards import safeguard_table
 from leader.tui.terminal import TerminalReportRenderer
-
-
-def step_down_error(view: ClusterStatusView, election: ElectionView) -> str:
-    """Return the error message for trying to step down on a node that is not the leader.
-
-    The message names the actual leader, if known. Return "" if this node is the leader.
-    """
-    if election.role is ElectionRole.HOLDER:
-        return ""
-    name, leader = election.election, election.leader
-    nobody = f"who does is unknown: {election.unknown}" if election.unknown else "nobody leads it"
-    where = f"{leader} leads it: run `leader step-down {name}` there" if leader else nobody
-    return f"{view.node} does not lead {name}; {where}"
+from leader.tui.top.widgets import update_if_changed
 
 
 def step_down_prompt(view: ClusterStatusView, election: ElectionView) -> str:
     """Return the confirmation prompt for stepping down."""
     return (
-        f"{view.node} hands {election.election} over (term {election.term}) to the best-ranked "
+        f"{view.node} hands{election_suffix(view.elections, election.election)} over to the best-ranked "
         "other candidate. Jobs that run only while it leads are stopped first, "
         "and for one lease it does not contend."
     )
@@ -45,7 +33,7 @@ def step_down_prompt(view: ClusterStatusView, election: ElectionView) -> str:
 def pause_prompt(view: ClusterStatusView, lost: Iterable[Safeguard]) -> str:
     """Return the confirmation prompt for pausing this node, which switches the `lost` safeguards off."""
     led = [election.election for election in view.elections if election.role is ElectionRole.HOLDER]
-    hand_over = f"hands over {', '.join(led)}, and " if led else ""
+    hand_over = f"hands over{election_suffix(view.elections, *led)}, and " if led else ""
     warnings = "".join(f"\n\nWarning: with this pause, {safeguard.describe()}." for safeguard in lost)
     return f"{view.node} {hand_over}leads nothing until it is resumed, also after a restart.{warnings}"
 
@@ -55,15 +43,16 @@ def resume_prompt(view: ClusterStatusView) -> str:
     return f"{view.node} may lead again, and contends by its priority."
 
 
-def job_prompt(job: JobStatus, action: str) -> str:
+def job_prompt(job: JobStatusPresenter, action: str) -> str:
     """Return the confirmation prompt for running, disabling, enabling or clearing a job."""
+    name = f"{job.status.job} ({job.label.text})" if job.label else job.status.job
     prompts = {
-        "run": f"Run {job.job} now on this node? Its output replaces this screen until it ends.",
-        "disable": f"Disable {job.job}? All nodes skip its scheduled runs until it is enabled.",
-        "enable": f"Enable {job.job}? It runs again at its next scheduled time.",
-        "clear": f"Clear the alert of {job.job}? Its next failure alerts again.",
+        "run": f"Run {name} now on this node? Its output replaces this screen until it ends.",
+        "disable": f"Disable {name}? All nodes skip its scheduled runs until it is enabled.",
+        "enable": f"Enable {name}? It runs again at its next scheduled time.",
+        "clear": f"Clear the alert of {name}? Its next failure alerts again.",
     }
-    if any(line.guard == "leader-once" for line in job.lines):
+    if any(line.guard == "leader-once" for line in job.status.lines):
         prompts["disable"] += " Without LEADER_JOB, editing its line renames the job, and it runs again."
     return printable(prompts[action])
 
@@ -75,14 +64,14 @@ def safeguard_details(report: SafeguardReport | None) -> RenderableType:
     return TerminalReportRenderer([safeguard_table(report)])
 
 
-JOB_KEYS = "? help enter open R run x disable/enable c clear q quit"
-KEYS = "? help / filter s sort d step-down p pause u resume q quit"
-OVERVIEW_KEYS = "? help 1-5 open d step-down p pause u resume q quit"
+JOB_KEYS = "? help q quit enter open R run x disable/enable c clear"
+KEYS = "? help q quit enter open / filter s sort d step-down p pause u resume"
+OVERVIEW_KEYS = "? help q quit enter open / filter 1-5 panes p pause R run x disable"
 HELP = f"""\
-0, escape             the overview;  enter: open the block
+0, escape             the overview;  back
 tab, shift+tab, 1-5   next, previous or that pane
 arrows, page keys     move;  home, end: first, last
-enter                 open the election or job
+enter                 open the election, job or run
 R                     run a job now (asks)
 x, c                  disable or enable, clear a job (asks)
 /                     filter this pane; empty shows all
@@ -94,10 +83,12 @@ g                     the safeguards, and why any is off
 {RUN_MARKS_LEGEND}"""
 
 
-def key_hints(line: str) -> Text:
-    """Style a line of alternating keys and actions, with the keys in bold."""
-    words = enumerate(line.split())
-    return Text(" ").join(Text(word, style="" if index % 2 else "bold") for index, word in words)
+def key_hints(line: str, width: int) -> Text:
+    """Style alternating keys and actions, with the keys in bold. Those beyond `width` are left out."""
+    words = line.split()
+    pairs = zip(words[::2], words[1::2], strict=True)
+    hints = Text("  ").join(Text.assemble((key, "bold"), f" {action}") for key, action in pairs)
+    return hints[: f"{hints.plain}  ".rfind("  ", 0, width + 2)]
 
 
 class ConfirmationDialog(ModalScreen[bool]):
@@ -121,30 +112,49 @@ class ConfirmationDialog(ModalScreen[bool]):
         self.dismiss(answer)
 
 
-class TextDialog(ModalScreen[None]):
-    """A scrollable text dialog whose content is regenerated at each `draw`."""
+class LiveDialog(ModalScreen[None]):
+    """A full-screen dialog that is redrawn periodically. `status_line` returns an action's result."""
 
-    BINDINGS: ClassVar[list[BindingType]] = [("escape,q,enter,question_mark", "leave")]
+    BINDINGS: ClassVar[list[BindingType]] = [("escape,q", "leave")]
     KEYS = "escape back"
 
-    def __init__(self, content: Callable[[], RenderableType], status_line: Callable[[], str] = str) -> None:
+    def __init__(self, status_line: Callable[[], str] = str) -> None:
         super().__init__()
-        self._content, self._status_line = content, status_line
-        self._footer = Static(key_hints(self.KEYS), classes="hint")
-        self._text = Static(content(), markup=False)
+        self._status_line = status_line
+        self._footer = Static(classes="hint")
 
-    def compose(self) -> ComposeResult:
-        """Create the scrolling text and the key hint."""
-        with VerticalScroll(classes="page"):
-            yield self._text
-        yield self._footer
+    def on_screen_resume(self) -> None:
+        """Draw at once when the dialog opens, or is uncovered."""
+        self.draw()
 
     def draw(self) -> None:
-        """Refresh the content."""
-        self._text.update(self._content())
+        """Refresh the footer."""
         status = self._status_line()
-        self._footer.update(Text.assemble((status and f"{status}\n", "bold"), key_hints(self.KEYS)))
+        update_if_changed(
+            self._footer,
+            Text.assemble((status and f"{status}\n", "bold"), key_hints(self.KEYS, self.app.size.width)),
+        )
 
     def action_leave(self) -> None:
         """Close the dialog."""
         self.dismiss(None)
+
+
+class TextDialog(LiveDialog):
+    """A scrollable text dialog whose content is regenerated at each `draw`."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [("enter,question_mark", "leave")]
+
+    def __init__(self, content: Callable[[], RenderableType]) -> None:
+        super().__init__()
+        self._content = content
+        self._text = Static(content(), markup=False)
+
+    def compose(self) -> ComposeResult:
+        """Create the scrolling text and the key hint."""
+        yield from (VerticalScroll(self._text, classes="page"), self._footer)
+
+    def draw(self) -> None:
+        """Refresh the content."""
+        super().draw()
+        self._text.update(self._content())

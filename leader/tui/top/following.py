@@ -5,11 +5,13 @@ This module is independent of the transport and reaches the screen only through 
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Protocol
 
 from leader.base.durations import SECOND_NS
-from leader.model.job_status import JobStatusReport
+from leader.base.scheduling import wait_for_event
+from leader.cron.command_labels import JobLabels
+from leader.model.job_status import JobRunSummary, JobStatus, JobStatusReport
 from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.model import DashboardStateCache
@@ -19,6 +21,8 @@ HISTORY_REFRESH_S = 5.0
 """The polling interval for history, jobs and safeguards, which other nodes update without a local event."""
 INTERVAL_TO_COST_RATIO = 100
 """The minimum ratio of refresh interval to refresh cost, so that large clusters are polled less often."""
+INTERVAL_TO_RESPONSE_RATIO = 20
+"""The same for the time that the agent takes to respond."""
 RETRY_S = 0.25
 
 
@@ -54,6 +58,21 @@ class DashboardAgentClient(Protocol):
     async def run_notes(self, job: str) -> Mapping[str, Any]:
         """Request the attempts and stop causes of the job's runs."""
 
+    async def runs(self, job: JobStatus) -> Mapping[str, Any]:
+        """Request the job's newest runs from the run log."""
+
+    def run_output(self, job: JobStatus, run: JobRunSummary) -> AsyncIterator[tuple[str, str]]:
+        """Yield pairs of a run's escaped output and a note, one of them empty. Errors become notes."""
+
+    async def services(self) -> Mapping[str, Any] | None:
+        """Request the services; return None if the agent cannot report them."""
+
+    async def check_allowed(self, target: str) -> None:
+        """Raise an error if the agent lacks this control route, or denies it to this user."""
+
+    async def check_run(self, job: str, election: str) -> None:
+        """Raise an error if `leader job run` would refuse to run the job here."""
+
     async def annotations(self, job: str = "") -> Mapping[str, Any]:
         """Request the annotations of the cluster or of one job."""
 
@@ -80,6 +99,9 @@ class DashboardAgentClient(Protocol):
 
     def read_commands(self, report: JobStatusReport) -> CrontabCommands:
         """Read the jobs' commands from the local crontabs."""
+
+    def read_labels(self, report: JobStatusReport) -> JobLabels:
+        """Read the labels of the jobs with generated names from the local crontabs."""
 
     def events(self) -> AsyncIterator[Mapping[str, Any]]:
         """Stream a status snapshot followed by change events, until the agent closes the stream."""
@@ -120,6 +142,13 @@ class DashboardAgentPoller:
         self._agent, self._state, self._now = agent, state, now
         self._draw, self._notify = draw, notify
         self._changes = [asyncio.Event() for _ in range(3)]
+        self._shows_events = False
+
+    def set_shows_events(self, *, is_shown: bool) -> None:
+        """Start or stop polling the runs of all jobs. Only the events need that large response."""
+        if is_shown and not self._shows_events:
+            self.refresh_now()
+        self._shows_events = is_shown
 
     def refresh_now(self) -> None:
         """Trigger an immediate refresh of status, history and jobs."""
@@ -131,20 +160,9 @@ class DashboardAgentPoller:
         status, history, jobs = self._changes
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow())
-            problems = self._agent.problems, self._state.update_problems
-            job_status = self._agent.job_status, self._state.update_job_status
-            tasks.create_task(
-                self._refresh(status, REFRESH_S, [(self._status, self._state.update_status), problems])
-            )
-            leaders = self._agent.scanned_leaders, self._state.update_scanned_leaders
-            annotations = self._agent.annotations, self._state.update_annotations
-            tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status, leaders, annotations]))
-            requests: list[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]] = [
-                (self._agent.history, self._state.update_history),
-                (self._agent.jobs, self._state.update_jobs),
-                (self._agent.safeguards, self._state.update_safeguards),
-            ]
-            tasks.create_task(self._refresh(history, HISTORY_REFRESH_S, requests))
+            tasks.create_task(self._refresh(status, REFRESH_S, self._poll_status))
+            tasks.create_task(self._refresh(jobs, REFRESH_S, self._poll_jobs))
+            tasks.create_task(self._refresh(history, HISTORY_REFRESH_S, self._poll_history))
 
     async def _follow(self) -> None:
         while True:
@@ -154,65 +172,91 @@ class DashboardAgentPoller:
             self._mark_offline()
             await asyncio.sleep(RETRY_S)
 
-    async def _status(self) -> Mapping[str, Any]:
-        """Request the agent's status, and mark the agent as offline if it does not respond.
-
-        The event stream alone cannot reveal a frozen agent, because its connection stays open.
-        """
-        try:
-            return await self._agent.status()
-        except AgentOfflineError:
-            self._mark_offline()
-            raise
-
     def _mark_offline(self) -> None:
         self._state.is_online = False
         self._draw()
 
     async def _handle_event(self, event: Mapping[str, Any]) -> None:
         if event.get("event") == "snapshot":
-            with contextlib.suppress(
-                AgentRejectedRequestError
-            ):  # so that the first screen has the right verdict
-                self._apply_response(await self._agent.problems(), self._state.update_problems)
-            self._apply_response(event["status"], self._state.update_status)
+            # These come first, so that the first screen has the right verdict and the right table.
+            await self._poll_jobs()
+            await self._poll(self._agent.services, self._state.update_services)
+            await self._poll(self._agent.problems, self._state.update_problems)
+            if self._state.verdict is None:
+                self._store(event["status"], self._state.update_status)
             self._draw()
-            for change in self._changes[1:]:
-                change.set()
+            self._changes[1].set()
         elif event.get("event") not in ("dropped", "ended"):
             self._state.add_event(event)
-            self.refresh_now()
+            # A busy leader ends many runs each second. They wait for the next poll, as on a follower.
+            if "job" not in event:
+                self.refresh_now()
+
+    # Each poll returns the time that this process spent on its responses, in nanoseconds.
+
+    async def _poll_status(self) -> int:
+        agent, state = self._agent, self._state
+        cost_ns = await self._poll(agent.problems, state.update_problems, shows_offline=True)
+        if state.verdict is None:  # a verdict has the status too, without the long list of jobs
+            cost_ns += await self._poll(agent.status, state.update_status, shows_offline=True)
+        return cost_ns + await self._poll(agent.services, state.update_services)
+
+    async def _poll_jobs(self) -> int:
+        agent, state = self._agent, self._state
+        cost_ns = await self._poll(agent.job_status, state.update_job_status)
+        cost_ns += await self._poll(agent.scanned_leaders, state.update_scanned_leaders)
+        return cost_ns + await self._poll(agent.annotations, state.update_annotations)
+
+    async def _poll_history(self) -> int:
+        agent, state = self._agent, self._state
+        cost_ns = await self._poll(agent.history, state.update_history)
+        cost_ns += await self._poll(agent.safeguards, state.update_safeguards)
+        if self._shows_events or state.job_status is None:
+            cost_ns += await self._poll(agent.jobs, state.update_jobs)
+        return cost_ns
+
+    async def _poll(
+        self,
+        fetch: Callable[[], Awaitable[Any]],
+        store: Callable[[Any, int], None],
+        *,
+        shows_offline: bool = False,
+    ) -> int:
+        try:
+            return self._store(await fetch(), store)
+        except AgentOfflineError:
+            # The event stream alone cannot reveal a frozen agent, because its connection stays open.
+            if shows_offline:
+                self._mark_offline()
+        except AgentRejectedRequestError:
+            pass
+        return 0
+
+    def _store(self, document: Any, store: Callable[[Any, int], None]) -> int:  # noqa: ANN401 - JSON
+        before = self._now()
+        try:
+            store(document, before)
+        except ValueError as error:
+            self._notify(f"the agent runs a different version ({error}): restart it")
+        return self._now() - before
 
     async def _refresh(
-        self,
-        change: asyncio.Event,
-        interval_s: float,
-        requests: Sequence[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]],
+        self, change: asyncio.Event, interval_s: float, poll: Callable[[], Awaitable[int]]
     ) -> None:
         """Poll the agent and redraw every `interval_s` seconds, and whenever `change` is set.
 
-        `requests` holds pairs of functions that fetch and store a response. The interval grows if storing
-        and drawing are slow.
+        The interval grows if two polls in a row are slow. A single one may only have met a busy machine.
         """
-        cost_s = 0.0
+        delays_ns = [0, 0]
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(interval_s, INTERVAL_TO_COST_RATIO * cost_s)):
-                    await change.wait()
+            await wait_for_event(change, max(interval_s, min(delays_ns) / SECOND_NS))
             change.clear()
-            cost_s = 0.0
-            for fetch, store in requests if self._state.view else ():
-                with contextlib.suppress(AgentOfflineError, AgentRejectedRequestError):
-                    document = await fetch()
-                    before = self._now()
-                    self._apply_response(document, store)
-                    cost_s += (self._now() - before) / SECOND_NS
-            before = self._now()
+            started = self._now()
+            cost_ns = await poll()
+            received = self._now()
             self._draw()
-            cost_s += (self._now() - before) / SECOND_NS
-
-    def _apply_response(self, document: Any, store: Callable[[Any, int], None]) -> None:  # noqa: ANN401 - JSON
-        try:
-            store(document, self._now())
-        except ValueError as error:
-            self._notify(f"the agent runs a different version ({error}): restart it")
+            delay_ns = max(
+                INTERVAL_TO_COST_RATIO * (cost_ns + self._now() - received),
+                INTERVAL_TO_RESPONSE_RATIO * (received - started),
+            )
+            delays_ns = [delays_ns[-1], delay_ns if self._state.is_online else 0]

@@ -1,46 +1,59 @@
-"""The dialog of `leader top` that shows one job's crontab lines, output and runs."""
+"""The dialog of `leader top` that shows one job's crontab lines, runs and last failure."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import ClassVar
 
+from textual.app import ComposeResult
 from textual.binding import BindingType
+from textual.containers import VerticalScroll
+from textual.widgets import Static
 
-from leader.base.clock import utc_iso
 from leader.model.job_status import (
     JobOutputView,
     JobRunNotes,
+    JobRunSummary,
     JobStatus,
     JobStatusReport,
     decode_job_document,
 )
+from leader.model.run_log import ListedRun, RunListing
 from leader.tui.formatting import cell
-from leader.tui.job_list import JobStatusPresenter
-from leader.tui.jobs import BLANK, CrontabCommands, job_details, run_table
-from leader.tui.status import section
-from leader.tui.table import OutputPart
+from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
+from leader.tui.jobs import BLANK, CrontabCommands, job_details
+from leader.tui.local_time import local_time, with_local_times
+from leader.tui.logged_runs import RUN_COLUMNS, describe_run, job_listing_note, run_row, runs_of_job
+from leader.tui.table import OutputPart, StyledText
 from leader.tui.terminal import TerminalReportRenderer
-from leader.tui.top.dialogs import TextDialog
+from leader.tui.top.dialogs import LiveDialog
 from leader.tui.top.following import (
     REFRESH_S,
     AgentOfflineError,
     AgentRejectedRequestError,
     DashboardAgentClient,
 )
+from leader.tui.top.output_dialog import OutputDialog
+from leader.tui.top.panes import DashboardPaneRow, LazyRows
+from leader.tui.top.widgets import LiveTable
+
+REQUEST_ERRORS = AgentOfflineError, AgentRejectedRequestError, ValueError
+POLLS_PER_RETRY = 10
 
 
-class JobDialog(TextDialog):
-    """A dialog that shows one job's details, recent runs and output, and keeps them current.
+class JobDialog(LiveDialog):
+    """Keeps one job current. `find` returns its entry in the job list."""
 
-    The `find` callback returns the job, and `status_line` the result of the user's last action.
-    """
-
+    AUTO_FOCUS = "LiveTable"
     BINDINGS: ClassVar[list[BindingType]] = [
+        ("enter", "open_run"),
         ("R", "app.run_job"),
         ("x", "app.toggle_job"),
         ("c", "app.clear_job"),
+        ("question_mark", "app.help"),
     ]
-    KEYS = "escape back arrows scroll R run x disable/enable c clear"
+    KEYS = "escape back enter output R run x disable/enable c clear tab focus"
 
     def __init__(
         self,
@@ -48,65 +61,144 @@ class JobDialog(TextDialog):
         find: Callable[[], JobStatusPresenter | None],
         status_line: Callable[[], str],
     ) -> None:
-        self.find_job, self._agent = find, agent
-        self._with_runs: JobStatus | None = None
+        super().__init__(status_line)
+        self._agent, self._find = agent, find
+        self._status: JobStatus | None = None
+        """Unlike the entry in the job list, it has the recent runs."""
+        self._is_fetched = asyncio.Event()
         self._commands: CrontabCommands = {}
         self._notes = JobRunNotes()
-        self._output: list[OutputPart] = []
-        self._output_version: object = None
-        super().__init__(lambda: TerminalReportRenderer(self._parts()), status_line)
+        self._listing: RunListing | None = None
+        self._listing_note = ""
+        self._runs: dict[str, ListedRun] = {}
+        self._failure: list[OutputPart] = []
+        self._failure_version: object = None
+        self._shown: dict[str, list[OutputPart]] = {}
+        self._table = LiveTable(id="runs")
+
+    def compose(self) -> ComposeResult:
+        """Create the details, the runs, the last failure and the key hint."""
+        yield VerticalScroll(Static(id="details"), classes="page details")
+        yield self._table
+        yield Static(id="notes", classes="hint")
+        yield VerticalScroll(Static(id="failure"), classes="page failure")
+        yield self._footer
 
     def on_mount(self) -> None:
-        """Poll the job until the dialog closes."""
-        self.run_worker(self._poll())
+        """Poll the job until the dialog closes. A slow run log delays nothing else."""
+        self.query_one(".failure").anchor()
+        self.run_worker(self._poll_status())
+        self.run_worker(self._poll_log())
 
-    def _parts(self) -> Iterator[OutputPart]:
+    def find_job(self) -> JobStatusPresenter | None:
+        """Return the job with its latest status, or None if it no longer exists."""
+        job = self._find()
+        return job and job._replace(status=self._status or job.status)
+
+    def draw(self) -> None:
+        """Refresh all parts. Until the user moves it, the cursor is on the run of the job list."""
+        super().draw()
         job = self.find_job()
-        if job is None:
-            yield cell("this job no longer exists")
-            return
-        yield from job_details(job, self._commands)
-        with_runs = job._replace(status=self._with_runs or job.status)
-        yield from section(run_table(with_runs, notes=self._notes))
-        yield from self._output
+        details = job_details(job, self._commands) if job else [cell("this job no longer exists")]
+        self._show("#details", [part for part in details if part != BLANK])
+        self._show("#notes", [cell(self._listing_note, "dim")] * bool(self._listing_note) + self._failure[:1])
+        self._show("#failure", self._failure[1:])
+        if job and self._runs:
+            rows = LazyRows(self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms)))
+            run = job.displayed_run
+            self._table.show(RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
 
-    async def _poll(self) -> None:
+    def _show(self, selector: str, parts: list[OutputPart]) -> None:
+        if self._shown.get(selector) != parts:
+            self._shown[selector], widget = parts, self.query_one(selector, Static)
+            widget.display = bool(parts)
+            widget.update(TerminalReportRenderer(parts))
+
+    async def action_open_run(self) -> None:
+        """Show the output of the selected run. A quick second Enter comes before the runs do."""
+        await self._is_fetched.wait()
+        job, run = self.find_job(), self._runs.get(self._table.selected)
+        if job and run:
+            heading = partial(self._describe, job.label.text if job.label else job.status.job, run)
+            self.app.push_screen(
+                OutputDialog(heading, self._agent.run_output(job.status, run), self._status_line)
+            )
+
+    def _describe(self, name: str, run: ListedRun) -> StyledText:
+        run = self._runs.get(_run_key(run), run)
+        return cell(with_local_times(describe_run(name, run)), f"bold {STATE_STYLES.get(run.state, '')}")
+
+    # Requests.
+
+    def _merge_runs(self) -> None:
+        if job := self.find_job():
+            runs = runs_of_job(job.status, self._notes, self._listing.runs if self._listing else ())
+            self._runs = {_run_key(run): run for run in runs}
+        self.draw()
+
+    async def _poll_status(self) -> None:
         while True:
+            before = self._status, self._notes
             try:
-                if job := self.find_job():
+                if job := self._find():
                     await self._fetch(job.status)
-            except (AgentOfflineError, AgentRejectedRequestError, ValueError) as error:
-                self._output, self._output_version = [BLANK, cell(str(error), "yellow")], None
-            self.draw()
+            except REQUEST_ERRORS as error:
+                self._failure, self._failure_version = [cell(str(error), "yellow")], None
+            if self._status is None or before != (self._status, self._notes):
+                self._merge_runs()
+            self._is_fetched.set()
+            await asyncio.sleep(REFRESH_S)
+
+    async def _poll_log(self) -> None:
+        """Read the log after each change of the job's runs. A request makes the agent write and scan it."""
+        await self._is_fetched.wait()
+        listed_runs, polls = None, 0
+        while True:
+            job, polls = self.find_job(), polls + 1
+            is_incomplete = self._listing is None or self._listing.is_copying or self._listing.storage_problem
+            if job and (job.status.runs != listed_runs or (is_incomplete and polls > POLLS_PER_RETRY)):
+                listing, listed_runs, polls = None, job.status.runs, 0
+                with suppress(*REQUEST_ERRORS):
+                    listing = decode_job_document(RunListing, await self._agent.runs(job.status))
+                self._listing = listing
+                self._listing_note = "" if job.is_untracked else job_listing_note(job.status.job, listing)
+                self._merge_runs()
             await asyncio.sleep(REFRESH_S)
 
     async def _fetch(self, job: JobStatus) -> None:
-        """Refresh the job's recent runs, commands and saved output.
+        """Refresh the job's status, commands and last failure.
 
-        The output is requested only when its availability or the list of failed runs changes. Otherwise, a
-        user without permission would fill the agent's log with denied requests.
+        The failure's output is requested only when it may have changed. Otherwise, a user without permission
+        would fill the agent's log with denied requests.
         """
         document = await self._agent.job_status(job.job)
         if document is None:
-            self._with_runs, self._output = None, []
+            self._status, self._failure = None, []
             return
         report = decode_job_document(JobStatusReport, document)
-        self._with_runs = job = next((each for each in report.jobs if each.election == job.election), job)
-        self._commands = self._agent.read_commands(report)
+        job = next((each for each in report.jobs if each.election == job.election), job)
+        if job != self._status:
+            self._status, self._commands = job, self._agent.read_commands(report)
         self._notes = decode_job_document(JobRunNotes, await self._agent.run_notes(job.job))
         failures = [run.id for run in job.runs if run.state in ("failed", "stopped")]
-        if self._output_version != (job.has_output, failures):
-            self._output = await self._fetch_output(job) if job.has_output or failures else []
-            self._output_version = job.has_output, failures
+        if self._failure_version != (job.has_output, failures):
+            self._failure = await self._fetch_failure(job) if job.has_output or failures else []
+            self._failure_version = job.has_output, failures
 
-    async def _fetch_output(self, job: JobStatus) -> list[OutputPart]:
+    async def _fetch_failure(self, job: JobStatus) -> list[OutputPart]:
+        """Return a heading and the output, or only the reason why there is none."""
         try:
             output = decode_job_document(
                 JobOutputView, await self._agent.job_action(job.job, job.election, "logs")
             )
         except AgentRejectedRequestError as error:
-            return [BLANK, cell(str(error), "dim")]
+            return [cell(str(error), "dim")]
         title = "end of the output" if output.truncated else "output"
-        origin = f"of the failed run at {utc_iso(output.run.started_ms)} on {output.run.node}"
+        origin = f"of the failed run at {local_time(output.run.started_ms)} on {output.run.node}"
         lines = [cell(line.expandtabs() or " ") for line in output.text.splitlines()]
-        return [BLANK, cell(f"{title} {origin}", "bold"), *(lines or [cell("(empty)", "dim")])]
+        return [cell(f"{title} {origin}", "bold"), *(lines or [cell("(empty)", "dim")])]
+
+
+def _run_key(run: JobRunSummary) -> str:
+    """Return a row's identity. The IDs of skips and misses repeat."""
+    return f"{run.started_ms}/{run.id}"

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 
-from rich.cells import cell_len
+from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
-from leader.tui.table import StyledText, TableData
-from leader.tui.terminal import fit_cell, fit_columns
+from leader.tui.table import StyledText
+from leader.tui.terminal import fit_cell
 
 WRAP_CONSOLE = Console()
 ScreenLine = tuple[StyledText, ...]
@@ -31,21 +31,15 @@ def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
     return tuple(part for cell, width in zip(cells, widths, strict=True) for part in fit_cell(cell, width))
 
 
-def table_lines(table: TableData, width: int, spare_lines: int = 0) -> list[ScreenLine]:
-    """Render a table's rows without the header, omitting columns that do not fit in `width`.
-
-    Long text in the last column wraps, using at most `spare_lines` extra lines in total.
-    """
-    widths = fit_columns(table, width)
-    last = max(widths)
-    lines: list[ScreenLine] = []
-    for row in table.rows:
-        cells, (text, style, *_) = [row[index] for index in widths][:-1], row[last]
-        parts = wrap(text, widths[last]) if spare_lines else [text]
-        if len(parts) > spare_lines + 1:
-            parts[spare_lines:] = [" ".join(parts[spare_lines:])]
-        spare_lines -= len(parts) - 1
-        for part in parts:
-            lines.append(align((*cells, StyledText(part, style)), widths.values())[:-1])
-            cells = [StyledText("")] * len(cells)
-    return lines
+def clip(line: ScreenLine, width: int) -> ScreenLine:
+    """Shorten a line to `width`. It ends between words, so that no number is cut."""
+    if line_width(line) <= width:
+        return line
+    kept: list[StyledText] = []
+    for cell in line:
+        if cell_len(cell.text) >= width:
+            words = set_cell_size(cell.text, max(0, width - 1)).rpartition(" ")
+            return *kept, cell._replace(text=f"{words[0]}{words[1]}…")
+        kept.append(cell)
+        width -= cell_len(cell.text)
+    return line

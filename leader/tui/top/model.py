@@ -1,10 +1,10 @@
 """The data behind `leader top`: cached status, history, jobs and events, with durations kept current.
 
-This module does no I/O. Callers pass in the time in nanoseconds.
+This module does no I/O of its own. Callers pass in the time in nanoseconds.
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from heapq import merge
 from itertools import islice
@@ -17,22 +17,25 @@ from leader.base.snapshot import (
     ElectionView,
     JobView,
     LeadershipHistoryView,
-    NodeView,
-    RedisServerView,
     RunView,
 )
+from leader.cron.command_labels import JobLabels
+from leader.membership.service_fields import decode_service_status
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobStatusReport, decode_job_document
+from leader.model.services import ServiceStatus
 from leader.problems.model import ProblemReport
 from leader.problems.problem_rules import report_from_status
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
 from leader.tui.decode import read_agent, read_history, read_job, read_problems, read_verdict
-from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
+from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs, with_labels
 from leader.tui.top.past import StreamEvent, job_events, past_events
 
 MAX_EVENTS = 500
 MAX_TIMESTAMP = "9999"
+MAX_COUNTDOWN_LEASES = 0.1
+"""Countdowns stop after this part of a lease, or a late poll would look like a late renewal."""
 NO_HISTORY = LeadershipHistoryView((), ())
 
 
@@ -43,6 +46,7 @@ class DashboardStateCache:
     `view` holds the agent's status, and is None until the first response.
     """
 
+    read_labels: Callable[[JobStatusReport], JobLabels]
     view: ClusterStatusView | None = None
     status_ns: int = 0
     is_online: bool = False
@@ -62,6 +66,13 @@ class DashboardStateCache:
     safeguards: SafeguardReport | None = None
     scanned_leaders: Mapping[str, str] = field(default_factory=dict)
     annotations: AnnotationReport | None = None
+    services: Sequence[ServiceStatus] | None = None
+    """None if the agent cannot report them."""
+    _job_events: Sequence[StreamEvent] = ()
+    _labels: JobLabels = field(default_factory=dict)
+    _labelled_lines: object = None
+    _job_list: Mapping[str, JobStatusPresenter] = field(default_factory=dict)
+    _job_list_inputs: object = None
 
     def update_status(self, document: Mapping[str, Any], now: int) -> None:
         """Store a status response.
@@ -93,10 +104,27 @@ class DashboardStateCache:
             ValueError: The response is incompatible with this version.
         """
         self.jobs, self.jobs_ns = tuple(map(read_job, document.get("jobs", ()))), now
+        self._job_events = sorted(job_events(self.jobs), key=itemgetter("at"), reverse=True)
 
     def update_job_status(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a job status response; raise ValueError if it is incompatible."""
         self.job_status = None if document is None else decode_job_document(JobStatusReport, document)
+        if report := self.job_status:
+            # A generated name changes with its command, so the crontabs need not be read at each poll.
+            lines = [
+                (job.job, line.file, line.number, line.schedule, line.nodes)
+                for job in report.jobs
+                for line in job.lines
+            ]
+            if lines != self._labelled_lines:
+                self._labels, self._labelled_lines = self.read_labels(report), lines
+
+    def update_services(self, document: Mapping[str, Any] | None, _now: int) -> None:
+        """Store a services response. An incompatible one leaves them unknown."""
+        try:
+            self.services = list(map(decode_service_status, (document or {})["services"]))
+        except (KeyError, TypeError, ValueError):
+            self.services = None
 
     def update_annotations(self, document: Mapping[str, Any], _now: int) -> None:
         """Store an annotations response; raise ValueError if it is incompatible."""
@@ -106,10 +134,11 @@ class DashboardStateCache:
         """Store the leader of each election whose crontab scan is complete."""
         self.scanned_leaders = leaders
 
-    def update_problems(self, document: Mapping[str, Any] | None, _now: int) -> None:
-        """Store a verdict or a list of problems; raise ValueError if it is incompatible."""
+    def update_problems(self, document: Mapping[str, Any] | None, now: int) -> None:
+        """Store a verdict with its status, or a list of problems; raise ValueError if it is incompatible."""
         if document is not None and "status" in document:
             self.verdict = read_verdict(document)
+            self.view, self.status_ns, self.is_online = self.verdict.view, now, True
         else:
             self.verdict = None
             self.problems = None if document is None else read_problems(document)
@@ -127,31 +156,39 @@ class DashboardStateCache:
         )
         return Verdict(view, report)
 
-    def jobs_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> list[JobStatusPresenter]:
-        """Return the jobs, those with problems first."""
+    def jobs_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> Mapping[str, JobStatusPresenter]:
+        """Return the jobs by "name/election", those with problems first. Their `now_ms` may be older."""
         report = self.job_status or report_from_views(
             view.node, self.with_earlier_runs(view.jobs, now), wall_ms
         )
         problems = self.verdict_at(view, now, wall_ms).problems
-        return summarize_jobs(
-            replace(report, now_ms=wall_ms), problems, self.scanned_leaders, self.annotations
-        )
+        inputs = report, problems, self.scanned_leaders, self.annotations
+        if inputs != self._job_list_inputs:
+            jobs = with_labels(summarize_jobs(*inputs), self._labels)
+            self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}
+            self._job_list_inputs = inputs
+        return self._job_list
 
     def add_event(self, event: StreamEvent) -> None:
         """Add an event from the agent to the dashboard's event log, which is ordered newest first."""
         self.events.appendleft(event)
 
-    def events_at(self, view: ClusterStatusView, now: int) -> list[StreamEvent]:
+    def all_events(self) -> list[StreamEvent]:
         """Return the event log merged with the jobs' failures and recoveries, newest first."""
-        of_jobs = job_events(self.with_earlier_runs(view.jobs, now))
-        newest_first = sorted(of_jobs, key=itemgetter("at"), reverse=True)
         # A merge keeps the log's own order, even if the clock was set back between two events.
-        merged = merge(self.events, newest_first, key=lambda event: str(event.get("at", "")), reverse=True)
+        merged = merge(
+            self.events, self._job_events, key=lambda event: str(event.get("at", "")), reverse=True
+        )
         return list(islice(merged, MAX_EVENTS))
 
     def status_at(self, now: int) -> ClusterStatusView | None:
-        """Return the cached agent status, with ages and countdowns adjusted for the time since it arrived."""
-        return None if self.view is None else _advance_status(self.view, _elapsed_ms(self.status_ns, now))
+        """Return the cached agent status, with its countdowns adjusted for the time since it arrived."""
+        if self.view is None:
+            return None
+        ms = min(_elapsed_ms(self.status_ns, now), int(MAX_COUNTDOWN_LEASES * self.view.lease_ms))
+        return replace(
+            self.view, elections=tuple(_advance_election(each, ms) for each in self.view.elections)
+        )
 
     def history_at(self, now: int) -> LeadershipHistoryView:
         """Return the cached leader history, with durations adjusted for the time since it arrived."""
@@ -183,16 +220,6 @@ def _with_earlier(job: JobView, cached: Sequence[RunView]) -> JobView:
     return replace(job, runs=(*job.runs, *(run for run in cached if (run.tick, run.node) not in newest)))
 
 
-def _advance_status(view: ClusterStatusView, ms: int) -> ClusterStatusView:
-    return replace(
-        view,
-        elections=tuple(_advance_election(election, ms) for election in view.elections),
-        instances=tuple(_advance_instance(instance, ms) for instance in view.instances),
-        nodes=tuple(_advance_node(node, ms) for node in view.nodes),
-        jobs=tuple(_advance_job(job, ms) for job in view.jobs),
-    )
-
-
 def _advance_election(election: ElectionView, ms: int) -> ElectionView:
     takeover = election.takeover_in_ms
     return replace(
@@ -202,15 +229,6 @@ def _advance_election(election: ElectionView, ms: int) -> ElectionView:
         takeover_in_ms=None if takeover is None else max(0, takeover - ms),
         votes=tuple(replace(vote, standing_ms=vote.standing_ms + ms) for vote in election.votes),
     )
-
-
-def _advance_instance(instance: RedisServerView, ms: int) -> RedisServerView:
-    answered = instance.answered_ms_ago
-    return instance if answered is None else replace(instance, answered_ms_ago=answered + ms)
-
-
-def _advance_node(node: NodeView, ms: int) -> NodeView:
-    return replace(node, seen_ms_ago=node.seen_ms_ago + ms)
 
 
 def _advance_job(job: JobView, ms: int) -> JobView:

@@ -1,31 +1,60 @@
 """The headers and rows of each pane, with filtering and sorting, independent of any widget."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Generic, TypeVar
 
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
-from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
-from leader.tui.job_list import JobStatusPresenter
+from leader.tui.formatting import (
+    DEFAULT_ELECTION,
+    cell,
+    has_only_default,
+    leader_cell,
+    role_cell,
+    short_duration,
+)
+from leader.tui.job_list import JobStatusPresenter, labelled_name
+from leader.tui.local_time import with_local_times
 from leader.tui.status import is_observer
-from leader.tui.table import EMPTY_VALUE, StyledText
+from leader.tui.table import EMPTY_VALUE, StyledText, TableColumn
 from leader.tui.top.past import JOB_FAILING_EVENT, StreamEvent
 
+Item = TypeVar("Item")
 PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 EVENT_STYLES = {"lost": "bold red", "gained": "bold green", JOB_FAILING_EVENT: "red"}
 
 
 @immutable
 class DashboardPaneRow:
-    """A row of a pane; `key` identifies it across refreshes and `sort` holds a sort key per column."""
+    """A row of a pane; `sort` holds a sort key per column."""
 
-    key: str
     cells: tuple[StyledText, ...]
-    sort: tuple[str | int | float, ...]
+    sort: tuple[str | int | float, ...] = ()
 
     @property
     def text(self) -> str:
         """The row's text in lower case, for filtering."""
         return " ".join(cell.text for cell in self.cells).lower()
+
+
+PaneRows = Mapping[str, DashboardPaneRow]
+"""Rows in their order, by a key that identifies each across refreshes."""
+
+
+class LazyRows(PaneRows, Generic[Item]):
+    """Rows that are built when they are read, so that a redraw formats only the visible ones."""
+
+    def __init__(self, items: Mapping[str, Item], build: Callable[[Item], DashboardPaneRow]) -> None:
+        self._items, self._build = items, build
+
+    def __getitem__(self, key: str) -> DashboardPaneRow:
+        return self._build(self._items[key])
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._items)
+
+    def __len__(self) -> int:
+        return len(self._items)
 
 
 @immutable
@@ -34,34 +63,32 @@ class DashboardPaneData:
 
     view: ClusterStatusView
     events: Sequence[StreamEvent]
-    jobs: Sequence[JobStatusPresenter] = ()
+    jobs: Mapping[str, JobStatusPresenter]
+    wall_ms: int
 
 
 @immutable
 class DashboardPaneDefinition:
-    """The definition of a dashboard pane: its name, column titles and a function that builds its rows.
-
-    Important columns come first, because narrow terminals cut off the right side.
-    """
+    """A pane's name, its columns, and a function that builds its rows."""
 
     name: str
-    titles: tuple[str, ...]
-    rows: Callable[[DashboardPaneData], list[DashboardPaneRow]]
+    columns: tuple[TableColumn, ...]
+    rows: Callable[[DashboardPaneData], PaneRows]
 
 
-def filter_and_sort(
-    rows: Iterable[DashboardPaneRow], query: str, column: int | None, *, reverse: bool
-) -> list[DashboardPaneRow]:
+def filter_and_sort(rows: PaneRows, query: str, column: int | None, *, reverse: bool) -> PaneRows:
     """Return the rows that contain `query`, sorted by `column`, or unsorted if `column` is None."""
-    found = [row for row in rows if query.lower() in row.text]
+    if not query and column is None:
+        return rows
+    found = [(key, row) for key, row in rows.items() if query.lower() in row.text]
     if column is not None:
-        found.sort(key=lambda row: row.sort[column], reverse=reverse)
-    return found
+        found.sort(key=lambda item: item[1].sort[column], reverse=reverse)
+    return dict(found)
 
 
-def _row(key: str, *columns: tuple[StyledText, str | int | float]) -> DashboardPaneRow:
+def _row(*columns: tuple[StyledText, str | int | float]) -> DashboardPaneRow:
     cells, values = zip(*columns, strict=True)
-    return DashboardPaneRow(key, cells, values)
+    return DashboardPaneRow(cells, values)
 
 
 def _text(text: str, style: str = "") -> tuple[StyledText, str]:
@@ -79,23 +106,28 @@ def _duration(ms: int | None, text: str = "") -> tuple[StyledText, int]:
 def _election_row(election: ElectionView) -> DashboardPaneRow:
     leads = election.role is ElectionRole.HOLDER
     return _row(
-        election.election,
         _text(election.election),
         (leader_cell(election), election.leader),
         (role_cell(election.role), str(election.role)),
         _duration(election.since_ms),
         _duration(election.remaining_ms if leads else None),
         _number(election.term),
-        _text(election.reason),
+        _text(with_local_times(election.reason)),
     )
 
 
-def _node_row(node: NodeView, this_node: str) -> DashboardPaneRow:
+def _node_row(node: NodeView, view: ClusterStatusView) -> DashboardPaneRow:
+    this_node = view.node
     led = sorted(election for election, role in node.roles.items() if role == ElectionRole.HOLDER)
     return _row(
-        node.name,
         _text(node.name, "bold" if node.name == this_node else ""),
-        (cell(", ".join(led), "bold green" if led else ""), -len(led)),
+        (
+            cell(
+                "yes" if led and has_only_default(view.elections) else ", ".join(led),
+                "bold green" if led else "",
+            ),
+            -len(led),
+        ),
         _duration(node.seen_ms_ago, f"{short_duration(node.seen_ms_ago)} ago"),
         _text(node.version),
         (cell(f"{node.vitals.load_per_cpu:.2f}" if node.vitals else ""), _load(node)),
@@ -114,7 +146,7 @@ def _remarks(node: NodeView, this_node: str) -> Iterable[str]:
         yield "observer"
     state = [word for word, holds in (("paused", node.paused), ("unfit", not node.fit)) if holds]
     if state:
-        yield " and ".join(state) + (f": {node.reason}" if node.reason else "")
+        yield " and ".join(state) + (f": {with_local_times(node.reason)}" if node.reason else "")
     elif node.reason:
         yield node.reason
     if not node.sees_majority:
@@ -125,7 +157,6 @@ def _instance_row(instance: RedisServerView) -> DashboardPaneRow:
     answered = instance.answered_ms_ago
     trips = instance.round_trip_ms, instance.round_trip_p99_ms
     return _row(
-        instance.name,
         _text(instance.name, "red" if instance.problem else ""),
         _text("votes" if instance.votes else "no vote", "green" if instance.votes else "bold red"),
         *((cell("" if trip is None else f"{trip:.2f}ms"), -1 if trip is None else trip) for trip in trips),
@@ -140,29 +171,24 @@ def _event_row(event: StreamEvent) -> DashboardPaneRow:
     more = [f"{key}={value}" for key, value in event.items() if key not in PLAIN_FIELDS and value != ""]
     details = " ".join(filter(None, (str(event.get("reason", "")), *more)))
     return _row(
-        at + name + str(event.get("election", "")) + details,
-        (cell(at.partition("T")[2].rstrip("Z")), at),
+        (cell(with_local_times(at, "%m-%d %H:%M:%S %Z")), at),
         _text(name, EVENT_STYLES.get(name, "")),
         _text(str(event.get("election", ""))),
         _text(str(event.get("cause", ""))),
-        _text(details),
+        _text(with_local_times(details)),
     )
-
-
-def job_key(job: JobStatusPresenter) -> str:
-    """Return a unique key for a job's table row, in the form "job/election".
-
-    The job name alone is not unique, because several elections can use it.
-    """
-    return f"{job.status.job}/{job.status.election}"
 
 
 def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
+    label = job.label
+    # A command replaces the generated name. A mere location, which has no narrow form, only follows it.
+    name = labelled_name(job.name(), label)
+    if label and label.narrow_text:
+        name = cell(label.text)._replace(narrow_text=label.narrow_text)
     next_run_ms = None if status.disabled else job.next_run_ms
     return _row(
-        job_key(job),
-        (job.name(), status.job),
+        (name, name.text),
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
         _duration(job.elapsed_ms(run) if run else None),
@@ -171,36 +197,64 @@ def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
         _text(run.node if run and run.state != "missed" else ""),
         _duration(job.duration_ms(run), job.duration(run).text),
         _text(job.short_location),
+        _text(status.job if job.label else ""),
+        _text(status.election),
     )
 
 
-NO_EVENTS = _row("", *map(_text, ("", "none yet", "", "", "earlier leaderships: leader history")))
+def _job_rows(data: DashboardPaneData) -> PaneRows:
+    return LazyRows(data.jobs, lambda job: _job_row(job._replace(now_ms=data.wall_ms)))
+
+
+def _event_rows(data: DashboardPaneData) -> PaneRows:
+    return LazyRows({str(event): event for event in data.events or [NO_EVENTS]}, _event_row)
+
+
+def _columns(name: str, *titles: str, note: str) -> tuple[TableColumn, ...]:
+    """Return the columns of a pane. A narrow terminal drops those of `titles`, from the right."""
+    optional = (
+        TableColumn(title, rank, implied_value=DEFAULT_ELECTION if title == "ELECTION" else "")
+        for rank, title in enumerate(titles, 1)
+    )
+    return TableColumn(name), *optional, TableColumn(note, min_width=20, is_note=True)
+
+
+NO_EVENTS = {"event": "none yet", "reason": "earlier leaderships: leader history"}
+JOB_COLUMNS = (
+    TableColumn("JOB"),
+    TableColumn("RECENT", rank=2),
+    TableColumn("RESULT"),
+    TableColumn("AGO", rank=1),
+    TableColumn("NEXT", rank=3),
+    TableColumn("SCHEDULE", rank=7),
+    TableColumn("NODE", rank=5),
+    TableColumn("TOOK", rank=6),
+    TableColumn("LINE", rank=8),
+    TableColumn("NAME", rank=9),
+    TableColumn("ELECTION", rank=4, implied_value=DEFAULT_ELECTION),
+)
 PANES = (
-    DashboardPaneDefinition("all", (), lambda *_: []),
+    DashboardPaneDefinition("all", JOB_COLUMNS, _job_rows),
     DashboardPaneDefinition(
         "elections",
-        ("ELECTION", "LEADER", "THIS NODE IS", "FOR", "LEASE LEFT", "TERM", "WHY IT DOES NOT LEAD"),
-        lambda data: [_election_row(election) for election in data.view.elections],
+        _columns(
+            "ELECTION", "LEADER", "THIS NODE IS", "FOR", "LEASE LEFT", "TERM", note="WHY IT DOES NOT LEAD"
+        ),
+        lambda data: {election.election: _election_row(election) for election in data.view.elections},
     ),
     DashboardPaneDefinition(
         "nodes",
-        ("NODE", "LEADS", "SEEN", "VERSION", "LOAD", "REMARK"),
-        lambda data: [_node_row(node, data.view.node) for node in data.view.nodes],
+        _columns("NODE", "LEADS", "SEEN", "VERSION", "LOAD", note="REMARK"),
+        lambda data: {node.name: _node_row(node, data.view) for node in data.view.nodes},
     ),
     DashboardPaneDefinition(
         "servers",
-        ("REDIS SERVER", "VOTE", "MEDIAN", "P99", "ANSWERED", "VERSION", "PROBLEM"),
-        lambda data: [_instance_row(instance) for instance in data.view.instances],
+        _columns("REDIS SERVER", "VOTE", "MEDIAN", "P99", "ANSWERED", "VERSION", note="PROBLEM"),
+        lambda data: {instance.name: _instance_row(instance) for instance in data.view.instances},
     ),
     DashboardPaneDefinition(
-        "events",
-        ("UTC", "EVENT", "ELECTION", "CAUSE", "WHY"),
-        lambda data: [_event_row(event) for event in data.events] or [NO_EVENTS],
+        "events", _columns("TIME", "EVENT", "ELECTION", "CAUSE", note="WHY"), _event_rows
     ),
-    DashboardPaneDefinition(
-        "jobs",
-        ("JOB", "RECENT", "RESULT", "AGO", "NEXT", "SCHEDULE", "NODE", "TOOK", "LINE"),
-        lambda data: [_job_row(job) for job in data.jobs],
-    ),
+    DashboardPaneDefinition("jobs", JOB_COLUMNS, _job_rows),
 )
-"""The panes, indexed by their number key. The first is the overview, which has blocks instead of rows."""
+"""The panes, indexed by their number key. The first is the overview, whose table is below the header."""

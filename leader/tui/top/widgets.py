@@ -1,6 +1,8 @@
 """The widgets of `leader top`, which repaint only changed regions, and a filter for ASCII terminals."""
 
-from collections.abc import Callable, Mapping, Sequence
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from itertools import accumulate, zip_longest
 from typing import ClassVar
 
@@ -11,22 +13,22 @@ from rich.text import Text
 from textual.binding import Binding, BindingType
 from textual.color import Color
 from textual.filter import LineFilter
-from textual.geometry import Region, Size
+from textual.geometry import Region
 from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
 
-from leader.tui.table import EMPTY_VALUE, GAP, StyledText
-from leader.tui.terminal import truncate
-from leader.tui.top.lines import ScreenLine, align, line_width, wrap
-from leader.tui.top.panes import DashboardPaneRow
+from leader.tui.table import EMPTY_VALUE, GAP, StyledText, TableColumn, TableData, TableRow
+from leader.tui.terminal import fit_columns
+from leader.tui.top.lines import ScreenLine, align, clip, line_width, wrap
+from leader.tui.top.panes import PaneRows
 
-MAX_COLUMN_WIDTH = 32
-"""The maximum width of a table column other than the last, unless all columns fit."""
+NAME_SHARE = 0.4
+"""The part of the width that the first column keeps before others are dropped."""
 ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", ".+x>o-|~++++_.:-=+#@", strict=True))
 
 
-class IncrementalRepaintWidget(Widget, can_focus=True):
+class IncrementalRepaintWidget(Widget):
     """A base widget that shows the lines built by a subclass and repaints only their changes."""
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002 - Textual's name
@@ -79,33 +81,28 @@ def _common_prefix_width(old: ScreenLine, new: ScreenLine) -> int:
     return columns
 
 
-class OverviewWidget(IncrementalRepaintWidget):
-    """The widget that displays the dashboard's overview of the cluster."""
+class HeaderWidget(IncrementalRepaintWidget):
+    """The widget that displays the header, and is as high as that."""
 
-    BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("tab", "app.turn(1)", show=False),
-        Binding("shift+tab", "app.turn(-1)", show=False),
-        Binding("up,left,k", "app.choose(-1)", show=False),
-        Binding("down,right,j", "app.choose(1)", show=False),
-    ]
-    _build: Callable[[Size], Sequence[ScreenLine]] = staticmethod(lambda _: ())
+    _header: Sequence[ScreenLine] = ()
 
-    def show(self, build: Callable[[Size], Sequence[ScreenLine]], *, dimmed: bool) -> None:
-        """Display the lines that `build` returns for the widget's size."""
-        self._build = build
+    def show(self, lines: Sequence[ScreenLine], *, dimmed: bool) -> None:
+        """Display these lines."""
+        self._header, self.styles.height = lines, len(lines)
         self.draw(dimmed=dimmed)
 
     def build_lines(self) -> Sequence[ScreenLine]:
-        """Build the overview for the current size."""
-        return self._build(self.size)
+        """Return the last lines; the application renders new ones after a resize."""
+        return self._header
 
 
-class LiveTable(IncrementalRepaintWidget):
-    """A scrolling table whose cursor stays on its row when other rows appear or disappear."""
+class LiveTable(IncrementalRepaintWidget, can_focus=True):
+    """A scrolling table. After the first key, its cursor stays on its row when other rows come or go.
+
+    Before that, it does not follow a row: an unattended screen would scroll away with a recovered job.
+    """
 
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("tab,right", "app.turn(1)", show=False),
-        Binding("shift+tab,left", "app.turn(-1)", show=False),
         Binding("up,k", "move(-1)", show=False),
         Binding("down,j", "move(1)", show=False),
         Binding("pageup", "page(-1)", show=False),
@@ -116,28 +113,37 @@ class LiveTable(IncrementalRepaintWidget):
 
     def __init__(self, *, has_cursor: bool = True, id: str | None = None) -> None:  # noqa: A002 - Textual's name
         super().__init__(id=id)
-        self._has_cursor = has_cursor
-        self._titles: tuple[str, ...] = ()
-        self._rows: Sequence[DashboardPaneRow] = ()
-        self._cursor = 0
-        self._top = 0
+        self.can_focus = has_cursor
+        self.reset()
+
+    def reset(self) -> None:
+        """Clear the rows and move the cursor to the top."""
+        self._columns: Sequence[TableColumn] = ()
+        self._rows: PaneRows = {}
+        self._keys: list[str] = []
+        self._widest: TableRow = ()
+        """The widest cell that each column has shown. Without it, the columns would move while scrolling."""
+        self._cursor, self._top, self._follows_row = 0, 0, False
 
     @property
     def selected(self) -> str:
         """The key of the row under the cursor, or "" if the table is empty."""
-        return self._rows[self._cursor].key if self._rows else ""
+        return self._keys[self._cursor] if self._keys else ""
 
-    def show(self, titles: tuple[str, ...], rows: Sequence[DashboardPaneRow], *, dimmed: bool) -> None:
-        """Replace the rows, keeping the cursor on the same key if possible."""
-        key = self.selected
-        self._titles, self._rows = titles, rows
-        keys = [row.key for row in rows]
-        self._cursor = keys.index(key) if key in keys else max(0, min(self._cursor, len(rows) - 1))
+    def show(
+        self, columns: Sequence[TableColumn], rows: PaneRows, *, dimmed: bool = False, initial_key: str = ""
+    ) -> None:
+        """Replace the rows. Until the user presses a key, the cursor is on `initial_key` or at the top."""
+        key, index = (self.selected, self._cursor) if self._follows_row and self._keys else (initial_key, 0)
+        if columns != self._columns:
+            self._widest = tuple(StyledText(EMPTY_VALUE) for _ in columns)
+        self._columns, self._rows, self._keys = columns, rows, list(rows)
+        self._cursor = self._keys.index(key) if key in rows else max(0, min(index, len(rows) - 1))
         self.draw(dimmed=dimmed)
 
-    def reset(self) -> None:
-        """Clear the rows and move the cursor to the top."""
-        self._rows, self._cursor, self._top = (), 0, 0
+    def on_key(self) -> None:
+        """Keep the cursor on its row from now on."""
+        self._follows_row = True
 
     def action_move(self, by: int) -> None:
         """Move the cursor."""
@@ -150,21 +156,30 @@ class LiveTable(IncrementalRepaintWidget):
 
     def build_lines(self) -> Sequence[ScreenLine]:
         """Build the header and the visible rows around the cursor."""
-        if not self._titles:
+        if not self._columns:
             return ()
-        height = max(1, self.size.height - 1)
+        height, width = max(1, self.size.height - 1), self.size.width
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
-        header = [StyledText(title) for title in self._titles]
-        columns = zip(header, *(row.cells for row in self._rows), strict=True)
-        widths = [max(cell_len(cell.text) for cell in column) for column in columns]
-        if sum(widths) + len(GAP) * (len(widths) - 1) > self.size.width:
-            if wrapped := self._wrapped_lines(header, widths):
+        visible = [self._rows[key].cells for key in self._keys[self._top : self._top + height]]
+        self._widest = tuple(
+            max(cells, key=lambda cell: cell_len(cell.text.strip(EMPTY_VALUE)))
+            for cells in zip(self._widest, *visible, strict=True)
+        )
+        name, *others = (replace(column, is_note=False) for column in self._columns)
+        table = TableData(replace(name, min_width=int(NAME_SHARE * width)), *others)
+        table.rows = [self._widest, *visible]
+        rows = [tuple(StyledText(column.title) for column in self._columns), *visible]
+        widths = fit_columns(table, width)
+        if self._columns[-1].is_note and widths != (full := fit_columns(table, sys.maxsize)):
+            cells = [[row[index] for index in full] for row in rows]
+            if wrapped := self._wrapped_lines(cells, list(full.values())):
                 return wrapped
-            widths = [min(MAX_COLUMN_WIDTH, width) for width in widths]
-        rows = [header, *(row.cells for row in self._rows[self._top : self._top + height])]
-        return self._highlight([[self._line(cells, widths)] for cells in rows])
+        lines = (align((row[index] for index in widths), widths.values())[:-1] for row in rows)
+        return self._highlight([[clip(line, width)] for line in lines])
 
-    def _wrapped_lines(self, header: Sequence[StyledText], widths: Sequence[int]) -> list[ScreenLine]:
+    def _wrapped_lines(
+        self, table: Sequence[Sequence[StyledText]], widths: Sequence[int]
+    ) -> list[ScreenLine]:
         """Render a table that is too wide by continuing each row on extra lines.
 
         Return an empty list if the result does not fit in the widget.
@@ -174,7 +189,7 @@ class LiveTable(IncrementalRepaintWidget):
         if not count or len(self._rows) >= self.size.height:
             return []
         rows = []
-        for cells in (header, *(row.cells for row in self._rows)):
+        for cells in table:
             line = (*align(cells[:-1], widths[:-1]), cells[-1])
             if count == len(cells) - 1 and line_width(line) <= self.size.width:
                 rows.append([line])
@@ -182,38 +197,33 @@ class LiveTable(IncrementalRepaintWidget):
             rest = GAP.join(cell.text for cell in cells[count:] if cell.text != EMPTY_VALUE)
             parts = wrap(rest, max(1, self.size.width - len(GAP))) if rest else []
             more = ((StyledText(GAP + part, cells[-1].style),) for part in parts)
-            rows.append([self._line(cells[:count], widths[:count]), *more])
+            rows.append([align(cells[:count], widths[:count])[:-1], *more])
         return self._highlight(rows) if sum(map(len, rows)) <= self.size.height else []
 
     def _highlight(self, rows: list[list[ScreenLine]]) -> list[ScreenLine]:
         """Flatten the table rows into screen lines, highlighting the header and the selected row."""
         rows[0] = [_styled(line, "bold underline not dim") for line in rows[0]]
-        if self._has_cursor and self._rows:
+        if self.can_focus and self._rows:
             index = 1 + self._cursor - self._top
             padded = ((*line, StyledText(" " * (self.size.width - line_width(line)))) for line in rows[index])
-            rows[index] = [_styled(line, "reverse") for line in padded]
+            rows[index] = [_styled(line, "reverse not dim") for line in padded]
         return [line for row in rows for line in row]
 
-    def _line(self, cells: Sequence[StyledText], widths: Sequence[int]) -> ScreenLine:
-        line = align(cells[:-1], widths[:-1])
-        return _clipped((*line, cells[-1]), max(1, self.size.width))
+
+class PaneTable(LiveTable):
+    """The table of the main screen, whose keys also switch between the panes."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        ("tab,right", "app.turn(1)"),
+        ("shift+tab,left", "app.turn(-1)"),
+        ("g", "app.safeguards_or_first_row"),
+        # Otherwise the letters that arrive with it, as over a slow link, would be taken for commands.
+        Binding("slash", "app.filter", priority=True),
+    ]
 
 
 def _styled(line: ScreenLine, style: str) -> ScreenLine:
     return tuple(cell._replace(style=f"{cell.style} {style}") for cell in line)
-
-
-def _clipped(line: ScreenLine, width: int) -> ScreenLine:
-    """Truncate a line to `width`, ending it with an ellipsis if it was too long."""
-    if line_width(line) <= width:
-        return line
-    kept: list[StyledText] = []
-    for cell in line:
-        if cell_len(cell.text) >= width:
-            return (*kept, cell._replace(text=truncate(f"{cell.text} ", width)))
-        kept.append(cell)
-        width -= cell_len(cell.text)
-    return line
 
 
 # Text for Textual's own widgets.

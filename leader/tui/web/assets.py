@@ -37,13 +37,24 @@ svg line { stroke: #888 }
 svg .scale { stroke-dasharray: 2 4 }
 svg .max { fill-opacity: .3 }
 svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 3 }
+.day { display: grid; grid-template-columns: fit-content(33%) 1fr; gap: 2px .5rem; font: 13px/20px system-ui }
+.day > * { overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
+.day > svg { height: 20px; max-width: none; border-bottom: 1px solid #8884 }
+.day svg[role] { overflow: visible }
+.sample { display: inline; width: 20px; height: 20px; vertical-align: middle }
+.symbols { font-size: 15px; stroke: currentColor; stroke-width: .6 }
+.unknown { fill: url(#hatch) }
+.led, .unseen { fill: light-dark(#c9dcf8, #29476f); stroke: Canvas; stroke-width: 2 }
+.unseen { fill-opacity: .5 }
+.nobody { fill: light-dark(#700014, #ffc4bf) }
 @media (min-width: 60rem) {
   .charts { display: flex; gap: 3rem }
   .charts section { flex: 1 }
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
   .jobs th, .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
   .jobs td:first-child { min-width: 12rem }
-  .jobs small { max-width: 22rem }
+  .jobs td:nth-child(7) { max-width: 9rem }
+  .jobs td:first-child, .jobs small { max-width: 17rem }
   .notes td:last-child { min-width: 15rem }
 }
 @media not (min-width: 60rem) {
@@ -53,11 +64,22 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   td { padding: 0 }
   td::before { content: attr(data-title) " "; font-weight: normal; color: light-dark(#555, #aaa) }
   td:first-child { width: 100%; font-weight: bold }
-  td:first-child::before, .jobs td:nth-child(-n+3)::before { content: none }
+  td:first-child::before, .jobs td::before, .runs td:nth-child(-n+3)::before { content: none }
+  .runs td:first-child { width: auto }
+  .jobs tr { display: grid; grid: "job job result" "marks last next" / auto 1fr auto; gap: 0 .5rem }
+  .jobs td { overflow: hidden; text-overflow: ellipsis; white-space: nowrap; font-size: 13px }
+  .jobs td:first-child { grid-area: job; font-size: inherit }
+  .jobs td:nth-child(2) { grid-area: marks; font-size: 11px; line-height: 20px }
+  .jobs td:nth-child(3) { grid-area: result; font-size: inherit; text-align: right }
+  .jobs td:nth-child(4) { grid-area: last }
+  .jobs td:nth-child(6) { grid-area: next; text-align: right }
+  .jobs td:is(:nth-child(5), :nth-child(7)) { display: none }
+  .jobs small { white-space: normal }
+  .jobs small.dim { display: inline; margin-left: .5em; white-space: nowrap }
   small { font-weight: normal }
 }
 @media (max-width: 72rem) { .jobs :is(th, td):last-child { display: none } }
-@media (max-width: 30rem) { svg .duration { font-size: 9px } }
+@media (max-width: 30rem) { svg .duration { font-size: 9px } .day tspan { display: none } }
 """
 SCRIPT = """
 const intervalMs = 1000 * document.body.dataset.every;
@@ -73,10 +95,12 @@ async function update() {
   // After an upgrade of the agent, the new markup needs the new stylesheet and script.
   if (fresh.body.dataset.assets !== document.body.dataset.assets) return location.reload();
   const focusedUrl = document.activeElement.href;
+  const equalLinks = () => [...document.links].filter(link => link.href === focusedUrl);
+  const focusedIndex = equalLinks().indexOf(document.activeElement);
   document.title = fresh.title;
   // The search field lies between these parts, so typing is not disturbed.
   for (const id of ["summary", "details"]) document.getElementById(id).replaceWith(fresh.getElementById(id));
-  [...document.links].find(link => link.href === focusedUrl)?.focus({ preventScroll: true });
+  equalLinks()[focusedIndex]?.focus({ preventScroll: true });
 }
 
 async function refresh() {

@@ -3,9 +3,11 @@
 from collections.abc import Iterator
 
 from leader.base.sanitize import name_argument, printable
+from leader.model.run_log import RunListing
 from leader.tui.job_list import summarize_jobs
 from leader.tui.job_trend import displayed_days
-from leader.tui.jobs import crontab_line_details, job_state_lines, run_table
+from leader.tui.jobs import crontab_line_details, job_state_lines
+from leader.tui.logged_runs import job_listing_note, logged_run_table, runs_of_job
 from leader.tui.web.chart import duration_chart
 from leader.tui.web.markup import Html, element, styled, table_section, unbroken_words
 from leader.tui.web.model import WebPageData, WebPageQuery
@@ -20,7 +22,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     problems = data.problems.problems
     for job in summarize_jobs(data.jobs, problems, data.scanned_leaders, data.annotations, with_hidden=True):
         status = job.status
-        yield element("h2", printable(f"Job {status.job}, election {status.election}"))
+        yield element("h2", printable(f"Job {job.title}"))
         state_lines = job_state_lines(job)
         yield from (element("p", unbroken_words(line.text), class_=line.style) for line in state_lines)
         for line in status.lines:
@@ -31,4 +33,8 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
         days = displayed_days(data.trends, status.election)
         charts = duration_chart(job, data.run_notes.attempts), trend_chart(days, job.now_ms)
         yield element("div", *(element("section", chart) for chart in charts if chart), class_="charts")
-        yield table_section("Runs", run_table(job, notes=data.run_notes))
+        runs = runs_of_job(status, data.run_notes, data.runs.runs if data.runs else ())
+        listing = RunListing(data.view.node, job.now_ms, tuple(runs))
+        yield table_section("Runs", logged_run_table(listing, {}), "runs")
+        if not job.is_untracked:
+            yield element("p", job_listing_note(status.job, data.runs), class_="dim")

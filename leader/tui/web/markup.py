@@ -69,12 +69,12 @@ def _cell(title: str, content: StyledText | Html) -> Html:
     return element("td", content.text, class_=style, data_title=title)
 
 
-def table_section(title: str, data: TableData) -> Html:
+def table_section(title: str, data: TableData, name: str = "") -> Html:
     """Return a heading and a terminal table without its empty columns; nothing if it has no rows."""
     if not data.rows:
         return Html()
     used = [i for i in range(len(data.columns)) if any(row[i].text != EMPTY_VALUE for row in data.rows)]
     titles = [data.columns[index].title.capitalize() for index in used]
     rows = ([row[index] for index in used] for row in data.rows)
-    name = "notes" if data.columns[used[-1]].is_note else ""
+    name = "notes" if data.columns[used[-1]].is_note else name
     return join([element("h2", title), table(name, titles, rows)])

@@ -1,13 +1,16 @@
 """The inputs of the web page: the request's query, and the data that the agent collects for it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import field, fields
 from urllib.parse import parse_qsl, urlencode
 
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.model.annotations import AnnotationReport
+from leader.model.day_summary import DaySummary
 from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
+from leader.model.run_log import RunListing
+from leader.model.services import ServiceStatus
 from leader.problems.model import ProblemReport
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
@@ -57,6 +60,10 @@ class WebPageQuery:
         values = ((each.name, getattr(self, each.name), each.default) for each in fields(self))
         return "?" + urlencode({name: value for name, value, default in values if value != default})
 
+    def job_url(self, job: str) -> str:
+        """Return the URL of a job's page, with the same refresh interval."""
+        return WebPageQuery(job=job, every=self.every).url
+
 
 def _parse_number(name: str, text: str) -> int:
     allowed = NUMBER_RANGES[name]
@@ -70,7 +77,8 @@ class WebPageData:
     """The data of one page.
 
     For a job's page, `jobs` has only the jobs of that name, with their runs. `run_notes` then describes
-    those runs, and `trends` has the daily totals.
+    those runs, and `trends` has the daily totals. The run log supplies `day` for the overview and `runs` for
+    a job's page, unless it is down.
 
     `scanned_leaders` has the leader of each election, if all its crontab lines are known.
     """
@@ -86,6 +94,9 @@ class WebPageData:
     annotations: AnnotationReport = field(default_factory=AnnotationReport)
     is_pending: bool = False
     reminders: str = ""
+    services: Sequence[ServiceStatus] = ()
+    day: DaySummary | None = None
+    runs: RunListing | None = None
 
     @property
     def verdict(self) -> Verdict:

@@ -10,18 +10,18 @@ from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.tui.formatting import cell
 from leader.tui.history import incident_table, leadership_table
 from leader.tui.job_list import (
-    FAILURE_MARK,
-    RUN_MARKS,
     RUN_MARKS_LEGEND,
-    STATE_STYLES,
     JobGroup,
     JobStatusPresenter,
+    run_mark,
     summarize_jobs,
 )
 from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
 from leader.tui.safeguards import safeguard_table
+from leader.tui.services import service_lines
 from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
 from leader.tui.table import StyledText
+from leader.tui.web.day_chart import day_chart
 from leader.tui.web.markup import Html, element, join, legend, start_tag, styled, table, table_section
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 
@@ -56,12 +56,14 @@ def search_form(data: WebPageData, query: WebPageQuery) -> Html:
 
 
 def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
-    """Render the jobs, the safeguards and the cluster."""
+    """Render the services, the jobs, the last 24 hours, the safeguards and the cluster."""
     view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
-    if data.jobs.jobs:
-        yield from _job_section(
-            summarize_jobs(data.jobs, data.verdict.problems, data.scanned_leaders, data.annotations), query
+    if data.services:
+        yield element("h2", "Services")
+        yield from (
+            styled("p", line) for line in service_lines(data.services, with_election=len(view.elections) > 1)
         )
+    yield from _job_section(data, query) if data.jobs.jobs else day_chart(data, (), query)
     if data.safeguards:
         yield from _safeguard_section(data.safeguards)
     yield element("h2", "Cluster")
@@ -84,7 +86,8 @@ def _safeguard_section(report: SafeguardReport) -> Iterator[Html]:
         yield element("p", element("span", "on", class_="green"), f": {', '.join(titles)}")
 
 
-def _job_section(jobs: Sequence[JobStatusPresenter], query: WebPageQuery) -> Iterator[Html]:
+def _job_section(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    jobs = summarize_jobs(data.jobs, data.verdict.problems, data.scanned_leaders, data.annotations)
     yield element("h2", "Jobs")
     yield _group_counts(jobs)
     has_several_elections = len({job.status.election for job in jobs}) > 1
@@ -105,6 +108,7 @@ def _job_section(jobs: Sequence[JobStatusPresenter], query: WebPageQuery) -> Ite
     yield legend([*RUN_MARKS_LEGEND.split("  "), "(newest last)"])
     if any(job.is_untracked for job in shown):
         yield element("p", UNTRACKED_NOTE, class_="dim")
+    yield from day_chart(data, shown, query)
 
 
 def _group_counts(jobs: Sequence[JobStatusPresenter]) -> Html:
@@ -129,14 +133,15 @@ def _pagination(query: WebPageQuery, start: int, total: int) -> Html:
 
 def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: bool) -> list[StyledText | Html]:
     status = job.status
-    url = WebPageQuery(job=status.job, every=query.every).url
     notes = (
         StyledText(f"election {status.election}" if with_election else "", "dim"),
         StyledText(unlisted_problem(job), "red"),
         StyledText(job.describe_disable(), "yellow"),
         StyledText(DIFFERENCE_NOTE if job.difference else "", "yellow"),
     )
-    link = element("a", printable(status.job), href=url, class_="bold" if job.problem else "")
+    link = element(
+        "a", printable(status.job), href=query.job_url(status.job), class_="bold" if job.problem else ""
+    )
     marks = element("span", *map(_run_mark, reversed(status.recent)), class_="marks")
     return [
         join([link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
@@ -152,5 +157,5 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
 
 @lru_cache(maxsize=32)  # bounded, because other nodes supply the states
 def _run_mark(state: str) -> Html:
-    mark, style = RUN_MARKS.get(state, FAILURE_MARK), STATE_STYLES.get(state, "green")
+    mark, style, *_ = run_mark(state)
     return element("span", mark, class_=style, title=printable(state))

@@ -1,12 +1,20 @@
 """The web page's document: the verdict of `leader health`, followed by the overview or by one job."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from leader.problems.model import MAX_LISTED_NAMES
 from leader.tui.formatting import cell
 from leader.tui.jobs import cluster_warnings
 from leader.tui.local_time import local_time
-from leader.tui.verdict import REMINDER_STYLE, SEVERITY_COLOURS, verdict_sentences
+from leader.tui.verdict import (
+    REMINDER_STYLE,
+    SEVERITY_COLOURS,
+    VerdictMessage,
+    verdict_messages,
+    verdict_sentences,
+)
 from leader.tui.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.tui.web.job_page import job_page
 from leader.tui.web.markup import Html, element, join, start_tag, styled, unbroken_words
@@ -21,7 +29,8 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
         f", job {query.job}" if query.job else ""
     )
     # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
-    messages = [] if query.job else verdict_sentences(verdict, is_terminal=True)
+    problems = [_with_links(message, data, query) for message in verdict_messages(verdict)]
+    messages = [] if query.job else problems or verdict_sentences(verdict, is_terminal=True)
     warnings = cluster_warnings(data.jobs, verdict.problems if query.job else ())
     header = element(
         "header",
@@ -46,6 +55,26 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
     return join(
         [Html("<!doctype html>"), element("html", element("head", *_head(title, query)), body, lang="en")]
     )
+
+
+def _with_links(message: VerdictMessage, data: WebPageData, query: WebPageQuery) -> str:
+    """Link a problem to its jobs: where its sentence names them, or else after it."""
+    problem, text = message.problem, message.terminal_text(data.view)
+    if problem is None:
+        return text
+    at_line = (
+        job.job
+        for job in data.jobs.jobs
+        for line in job.lines
+        if f"{line.file}:{line.number}" == problem.location
+    )
+    names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
+    links = {
+        name: element("a", cell(name).text, href=query.job_url(name)) for name in names[:MAX_LISTED_NAMES]
+    }
+    any_name = "|".join(map(re.escape, links))
+    words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w-])", text)]
+    return join([*words, *(part for link in links.values() for part in (" → ", link))])
 
 
 def _head(title: str, query: WebPageQuery) -> Iterator[Html]:

@@ -20,6 +20,7 @@ from leader.agent.status_routes import (
     register_feature_state_route,
     register_verdict_route,
 )
+from leader.agent.supervisor import SupervisedFeature
 from leader.alerts.mute_service import register_mute_routes
 from leader.alerts.routes import AlertRoutes
 from leader.alerts.safeguard_service import register_safeguard_route
@@ -321,5 +322,5 @@ def fake_router(source: "FakeSource") -> Router:
     register_service_list_route(router.feature("service_failover"), list)
     register_history_routes(router.feature("leadership_history"), lambda: history)
     register_metrics_route(router.feature("metrics"), job_metrics, metrics_snapshot)
-    register_page_route(router.feature("page"), page_data)
+    register_page_route(router.feature("page"), page_data, SupervisedFeature("run_log"))
     return router

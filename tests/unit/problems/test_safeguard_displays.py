@@ -22,7 +22,7 @@ from leader.problems.verdict import Verdict
 from leader.tui.status import node_state
 from leader.tui.status_screen import terminal_status
 from leader.tui.table import format_plain
-from leader.tui.top.overview import render_overview
+from leader.tui.top.header import render_header
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 from tests.support.polling import eventually
@@ -59,18 +59,11 @@ def test_rejected_node_is_not_shown_as_ready() -> None:
     assert node_state(node, 10_000) == "rejected"
 
 
-@pytest.mark.parametrize(("size", "has_remedy"), [((80, 24), False), ((80, 50), True), ((160, 24), True)])
-def test_overview_shows_remedies_if_they_fit_and_otherwise_the_states(
-    size: tuple[int, int], *, has_remedy: bool
-) -> None:
-    """The screen is crowded with jobs, nodes and servers."""
+def test_header_of_top_names_the_safeguards_that_are_off() -> None:
+    """One line has them, and the key that shows the remedies."""
     data = replace(overview_data(LARGE_VIEW), safeguards=report_of(WEAKENED))
-    lines = ["".join(cell.text for cell in line) for line in render_overview(data, size, 1)]
-    assert len(lines) <= size[1]
-    assert max(map(len, lines)) <= size[0]
-    text = words("\n".join(lines))
-    assert (REMEDY in text) == has_remedy
-    assert has_remedy or ("safeguards off: crash survival, alert delivery" in text and "press g" in text)
+    line = "".join(cell.text for cell in render_header(data, (80, 24))[-1])
+    assert line == "safeguards 3 on; off: crash survival, alert delivery  press g"
 
 
 async def test_top_shows_all_reasons_after_key_g() -> None:

@@ -9,7 +9,9 @@ from typing import Any
 from textual.pilot import Pilot
 
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.cron.command_labels import job_labels
 from leader.model.job_status import JobStatusReport, LateRunForecast
+from leader.model.run_log import RunListing
 from leader.problems.safeguards import SafeguardReport
 from leader.server.http import json_line
 from leader.tui.top.app import TopApp
@@ -41,6 +43,12 @@ class FakeAgent:
         self.view = view
         self.is_offline = False
         self.refusal = ""
+        self.denial = ""
+        """Unlike a refusal, this is known before an action."""
+        self.commands = {}
+        self.listing: RunListing | None = None
+        self.opened_runs: list[str] = []
+        self.output: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
         self.job_report: JobStatusReport | None = None
         self.safeguard_report: SafeguardReport | None = None
         self.safeguard_report_if_paused: SafeguardReport | None = None
@@ -98,7 +106,29 @@ class FakeAgent:
         return 3
 
     def read_commands(self, _report: JobStatusReport) -> dict:
-        return {}
+        return self.commands
+
+    def read_labels(self, report: JobStatusReport):
+        return job_labels(report, self.commands)
+
+    async def runs(self, _job) -> Mapping[str, Any]:
+        if self.listing is None:
+            raise AgentRejectedRequestError("the feature run_log is down")
+        return json.loads(json_line(self.listing))
+
+    async def run_output(self, _job, run) -> AsyncIterator[tuple[str, str]]:
+        self.opened_runs.append(run.id)
+        while True:
+            yield await self.output.get()
+
+    async def services(self) -> Mapping[str, Any]:
+        return {"services": []}
+
+    async def check_allowed(self, *_) -> None:
+        if self.denial:
+            raise AgentRejectedRequestError(self.denial)
+
+    check_run = check_allowed
 
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
         yield {"event": "snapshot", "status": await self.status()}

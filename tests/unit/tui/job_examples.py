@@ -40,3 +40,16 @@ JOBS = JobStatusReport(
 PROBLEMS = ProblemReport(
     "web-2", WALL_MS, (Problem("failed", "send-mails failed on web-1", election="default", job="send-mails"),)
 )
+TASKS = ("invoices", "stock", "sitemap")
+UNNAMED_COMMANDS = {
+    replace(LINE, guard="leader-once", number=number): f"/usr/bin/php /srv/bin/console app:{task} >/dev/null"
+    for number, task in enumerate(TASKS, 9)
+}
+UNNAMED = replace(
+    JOBS,
+    jobs=tuple(
+        replace(SCHEDULED, job=f"php-{letter * 10}", lines=(line,))
+        for letter, line in zip("abc", reversed(UNNAMED_COMMANDS), strict=True)
+    ),
+)
+"""Jobs with generated names, which sort in the reverse order of their lines."""

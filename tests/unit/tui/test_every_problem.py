@@ -39,7 +39,7 @@ from leader.server.router import Router
 from leader.tui.decode import read_verdict
 from leader.tui.health import evaluate_health
 from leader.tui.status_screen import piped_status, terminal_status
-from leader.tui.top.overview import DashboardOverviewData, render_overview
+from leader.tui.top.header import DashboardHeaderData, render_header
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems
@@ -243,7 +243,7 @@ def transmitted(verdict: Verdict) -> Verdict:
 def screens(verdict: Verdict) -> dict[str, str]:
     """Return the text of each screen at 80 columns, without its line breaks."""
     view, report = verdict.view, verdict.report
-    top = render_overview(DashboardOverviewData(view, NO_HISTORY, (), verdict, report.now_ms), (80, 24), 1)
+    top = render_header(DashboardHeaderData(view, NO_HISTORY, verdict, report.now_ms), (80, 24))
     top_text = "\n".join("".join(cell.text for cell in line) for line in top)
     jobs = JobStatusReport("a", report.now_ms)
     data = WebPageData(
@@ -254,8 +254,8 @@ def screens(verdict: Verdict) -> dict[str, str]:
         "health": evaluate_health(verdict)[1],
         "status": render(*terminal_status(verdict, (), None), width=80),
         "doctor": render(*format_report([], ["the agent"], verdict), width=80),
-        "top": re.sub(r"  prod  a  \d\d:\d\d:\d\d", "", top_text),  # the corner interrupts the first line
-        "page": html.unescape(re.sub("<[^>]*>", " ", header)),
+        "top": re.sub(r"  prod  a  \d\d:\d\d:\d\d \S+", "", top_text),  # the corner interrupts the first line
+        "page": html.unescape(re.sub("<[^>]*>", " ", re.sub("</?a[^>]*>", "", header))),
     }
     return {name: " ".join(text.split()) for name, text in texts.items()}
 
@@ -290,7 +290,8 @@ def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
     """Check that all screens and the metrics name the problem of this kind."""
     problem = next(problem for problem in verdict.report.problems if problem.kind == kind)
     texts = screens(verdict)
-    assert [name for name, text in texts.items() if problem.message not in text] == []
+    message = problem.message.replace("nobody leads default", "nobody leads")  # the only election
+    assert [name for name, text in texts.items() if message not in text] == []
     assert set(severities(verdict).values()) == {problem.severity.upper()}
     assert "Nothing is wrong" not in texts["doctor"]
     assert kind in kinds_in_metrics(verdict)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from leader.base.snapshot import StallOrClockJumpView
 from leader.tui.health import evaluate_health
-from leader.tui.top.overview import verdict_text
+from leader.tui.top.header import verdict_text
 from leader.tui.verdict import verdict_messages
 from tests.unit.tui.test_every_problem import screens, transmitted
 from tests.unit.tui.test_health import MINUTE_MS, job, recovered, verdict_of

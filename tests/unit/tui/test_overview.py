@@ -1,18 +1,21 @@
 """The overview, which is the first screen of `leader top`."""
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 
 import pytest
 from rich.cells import cell_len
 
-from leader.base.snapshot import JobView, LeadershipHistoryView, RunView, StallOrClockJumpView
+from leader.base.durations import MINUTE_NS
+from leader.base.snapshot import JobView, LeadershipHistoryView, RunView
+from leader.model.services import ServiceReport, ServiceState, ServiceStatus
 from leader.problems.problem_rules import report_from_status
 from leader.problems.verdict import Verdict
-from leader.tui.job_list import summarize_jobs
-from leader.tui.top.overview import DashboardOverviewData, fair_shares, render_overview
-from leader.tui.top.past import build_timeline
-from leader.tui.top.rows import progress_bar, sparkline
+from leader.tui.top.header import DashboardHeaderData, render_header
+from leader.tui.top.lease_lines import progress_bar
+from leader.tui.top.model import DashboardStateCache
+from leader.tui.top.past import job_events
 from leader.tui.top.widgets import is_utf8
+from tests.support.polling import eventually
 from tests.unit.tui import examples
 from tests.unit.tui.examples import (
     CLUSTER,
@@ -33,30 +36,27 @@ ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 
 
 def overview_data(view, past=PAST, offline_message=""):
-    """Derive the problems from a view, and add the example jobs if it has any."""
-    problems = report_from_status(view, view.jobs, (), WALL_MS)
-    jobs = summarize_jobs(JOBS, problems.problems) if view.jobs else []
-    return DashboardOverviewData(
-        view, LeadershipHistoryView(past, ()), jobs, Verdict(view, problems), WALL_MS, offline_message
-    )
+    """Derive the problems from a view."""
+    verdict = Verdict(view, report_from_status(view, view.jobs, (), WALL_MS))
+    return DashboardHeaderData(view, LeadershipHistoryView(past, ()), verdict, WALL_MS, offline_message)
 
 
-def rendered_lines(view, size=(150, 41), past=PAST, away=""):
-    """Render the overview and return its lines."""
-    known = overview_data(view, past, away)
-    return ["".join(cell.text for cell in line).rstrip() for line in render_overview(known, size, 1)]
+def rendered_lines(view, size=(150, 41), past=PAST, away="", services=None):
+    """Render the header and return its lines."""
+    known = replace(overview_data(view, past, away), services=services)
+    return ["".join(cell.text for cell in line).rstrip() for line in render_header(known, size)]
 
 
 def row(lines, name):
-    """Return the first line in which a block's row starts with this name."""
-    return next(line for line in lines if line.startswith(f"{name} ") or f"   {name} " in line)
+    """Return the first line with this title."""
+    return next(line for line in lines if line.startswith(f"{name} "))
 
 
 def test_overview_header_shows_healthy_cluster() -> None:
     """It also shows the reporting node and the time."""
     first = rendered_lines(ALL_HEALTHY)[0]
     assert first.startswith("    OK     cluster prod has no problems ")
-    assert first.endswith("  prod  web-2  07:52:10")
+    assert first.endswith("  prod  web-2  07:52:10 UTC")
 
 
 @pytest.mark.parametrize(
@@ -86,10 +86,10 @@ def test_overview_header_counts_problems_that_do_not_fit() -> None:
     """This happens in a small terminal."""
     lines = rendered_lines(NO_MAJORITY, (80, 14))
     assert lines[1].endswith("; 4 more")
-    assert lines[2].startswith("ELECTIONS")
+    assert lines[2].startswith("leader")
 
 
-def test_overview_blocks_list_most_severe_row_first() -> None:
+def test_header_lists_faulty_elections_nodes_and_servers_first() -> None:
     """The input has those rows last."""
     vacant = replace(DEFAULT, election="z", leader="", takeover_in_ms=5800)
     late = replace(DEFAULT, election="y", votes=tuple(replace(vote(n), standing_ms=9000) for n in "abcde"))
@@ -97,22 +97,19 @@ def test_overview_blocks_list_most_severe_row_first() -> None:
     lines = rendered_lines(
         replace(CLUSTER, elections=(DEFAULT, late, vacant), nodes=nodes, jobs=HEALTHY.jobs), (80, 60)
     )
-    titles = {line.split()[0]: place for place, line in enumerate(lines) if "─ press" in line}
-    assert lines[titles["ELECTIONS"] + 1].split()[:2] == ["z", "nobody"]
-    assert lines[titles["ELECTIONS"] + 1].endswith("this node may take over in 5.8s")
-    assert lines[titles["ELECTIONS"] + 2].endswith("▇▁▁▁▁▁▁▁▁▁   1.0s  not renewed for 9.0s")
-    assert lines[titles["NODES"] + 1].startswith("web-3  paused")
-    assert lines[titles["NODES"] + 1].endswith("new disk")
-    assert lines[titles["REDIS"] + 1].startswith("e  no vote")
-    assert lines[titles["JOBS"] + 1].startswith("send-mails")
+    first, second, _ = (line for line in lines if line.startswith("leader "))
+    assert first.endswith("z: nobody  this node may take over in 5.8s")
+    assert second.endswith("▇▁▁▁▁▁▁▁▁▁  1.0s  not renewed for 9.0s")
+    assert row(lines, "nodes").endswith(" 1 paused: web-3; 2 ready: web-1, web-2")
+    assert " no vote: e; 4 of 5" in row(lines, "Redis")
 
 
 def test_overview_shows_how_long_election_has_been_leaderless() -> None:
     """The duration comes from the history."""
     ended = replace(PAST[2], ended="2026-11-25T07:52:06Z")
     view = replace(CLUSTER, elections=(replace(DEFAULT, leader=""),))
-    assert "nobody" in row(rendered_lines(view, past=(ended,)), "default")
-    assert "for 4.0s; this node may take over in 8.1s" in row(rendered_lines(view, past=(ended,)), "default")
+    assert "nobody" in row(rendered_lines(view, past=(ended,)), "leader")
+    assert "for 4.0s; this node may take over in 8.1s" in row(rendered_lines(view, past=(ended,)), "leader")
 
 
 @pytest.mark.parametrize("size", [(40, 8), (60, 14), (80, 23), (119, 30), (120, 30), (150, 41), (220, 59)])
@@ -120,35 +117,34 @@ def test_overview_shows_how_long_election_has_been_leaderless() -> None:
 def test_overview_fits_terminal_size(view, size) -> None:
     """It exceeds neither the width nor the height."""
     known = overview_data(view)
-    lines = render_overview(known, size, 1)
+    lines = render_header(known, size)
     assert len(lines) <= size[1]
     assert all(cell_len("".join(cell.text for cell in line).rstrip()) <= size[0] for line in lines)
 
 
-@pytest.mark.parametrize("size", [(80, 23), (80, 60), (120, 50), (150, 41)])
-@pytest.mark.parametrize("view", [HEALTHY, NO_MAJORITY, VACANT], ids=["healthy", "cut off", "vacant"])
-def test_overview_truncates_nothing_while_lines_are_spare(view, size) -> None:
-    """Long text wraps into the spare lines."""
-    lines = [line for line in rendered_lines(view, size) if line]
-    assert len(lines) == size[1] or not any("…" in line for line in lines)
+def test_header_counts_the_elections_that_do_not_fit() -> None:
+    """The jobs keep most of the screen."""
+    leaders = [line for line in rendered_lines(large(50, 200), (80, 24)) if line.startswith("leader ")]
+    assert len(leaders) == 2
+    assert leaders[-1].endswith("48 more: press 1")
 
 
-def test_overview_block_title_counts_hidden_rows() -> None:
-    """A large block leaves room for the others."""
-    lines = rendered_lines(large(50, 200), (80, 23))
-    assert [line.split("─")[0].rstrip() for line in lines if "─ press" in line] == [
-        "ELECTIONS  45 more",
-        "JOBS  none yet",
-        "NODES  195 more",
-        "REDIS SERVERS  1 more  4 of 5 instances answer; 1 more may fail",
-        "RECENT EVENTS  2 more",
+def test_header_lists_failing_services_first() -> None:
+    """An agent that reports none is not taken to have none."""
+    services = [
+        ServiceStatus("default", name, "a", True, {"a": ServiceReport("default", name, state)})
+        for name, state in (("beat", ServiceState.RUNNING), ("worker", ServiceState.FAILING))
     ]
+    lines = [row(rendered_lines(HEALTHY, services=each), "services")[11:] for each in (services, [], None)]
+    assert lines == ["worker is failing on a; beat is running on a", "none", "not reported by this agent"]
 
 
-def test_overview_puts_short_rows_in_columns() -> None:
-    """A wide terminal shows twice as many nodes."""
-    lines = rendered_lines(large(50, 200), (220, 59))
-    assert max(line.count("ready") for line in lines) >= 2
+def test_late_poll_shows_neither_a_late_renewal_nor_silent_nodes() -> None:
+    """A large cluster is polled less often."""
+    state = DashboardStateCache(lambda _report: {})
+    state.update_status(asdict(replace(ALL_HEALTHY, elections=(DEFAULT,))), 0)
+    text = "\n".join(rendered_lines(state.status_at(MINUTE_NS)))
+    assert ("3 ready" in text, "not renewed" in text) == (True, False)
 
 
 def test_overview_sanitizes_control_characters() -> None:
@@ -168,51 +164,24 @@ def test_overview_sanitizes_control_characters() -> None:
     assert all(line.isprintable() for line in rendered_lines(view, past=past))
 
 
-def test_fair_shares_satisfies_small_requests_first() -> None:
-    """The larger requests share the rest equally."""
-    assert fair_shares([2, 50, 200], 32) == [2, 15, 15]
-    assert fair_shares([2, 3], 10) == [2, 3]
-
-
-def test_progress_bar_and_sparkline_scale_with_values() -> None:
-    """They show the remaining lease and the response times."""
+def test_progress_bar_scales_with_the_remaining_lease() -> None:
+    """Only an expired lease looks empty."""
     assert [progress_bar(left, 10_000) for left in (0, 1, 5000, 10_000)] == [
         "▁" * 10, "▇" + "▁" * 9, "▇" * 5 + "▁" * 5, "▇" * 10,
     ]  # fmt: skip
-    assert sparkline((0.1, 0.5, 1, 4, 1000)) == "▁▁▂▄█"
 
 
-def test_timeline_describes_leader_changes_incidents_and_job_failures() -> None:
-    """It gives the old and new leader with the reason, and when a job failed and recovered."""
+def test_job_events_are_the_first_failure_and_the_recovery() -> None:
+    """A repeated failure and an active run are none."""
     runs = [
         RunView(f"2026-11-25T07:1{place}:00Z", state, "web-1", 1, 0, 0, code)
         for place, state, code in ((4, "running", None), (3, "done", 0), (2, "failed", 3), (1, "failed", 3))
     ]
-    incident = StallOrClockJumpView(
-        "frozen", "2026-11-25T07:30:00Z", 5, 3000, "the agent stood still for 3 s"
-    )
-    told = build_timeline(
-        LeadershipHistoryView(PAST, (incident,)), [JobView("report", "default", 0, 0, tuple(runs))]
-    )
-    assert [(one.at[11:16], one.message) for one in told] == [
-        ("07:30", "the agent stood still for 3 s"),
-        ("07:13", "job report recovered on web-1"),
+    events = job_events([JobView("report", "default", 0, 0, tuple(runs))])
+    assert [(event["at"][11:16], event["reason"]) for event in events] == [
         ("07:11", "job report failed on web-1, exit 3"),
-        ("06:59", "web-2 lost it, web-1 leads 11s later: the agent stood still for 14 s"),
-        ("06:00", "web-7 leads"),
-        ("07:00", "web-3 handed over to web-2: handed over to web-2"),
-        ("06:50", "web-3 leads"),
+        ("07:13", "job report recovered on web-1"),
     ]
-
-
-@pytest.mark.parametrize(
-    ("reason", "expected"),
-    [("this node was paused", "it was paused"), ("this node's agent was down", "this node's agent was down")],
-)
-def test_timeline_replaces_this_node_only_where_it_means_the_former_leader(reason, expected) -> None:
-    """The possessive form refers to the node that reports an unobserved end."""
-    history = LeadershipHistoryView((replace(PAST[0], ended="2026-11-25T07:50:00Z", reason=reason),), ())
-    assert build_timeline(history, [])[0].message.endswith(f": {expected}")
 
 
 @pytest.mark.parametrize(
@@ -235,7 +204,7 @@ async def test_without_utf_8_every_screen_is_in_ascii() -> None:
     agent = FakeAgent(HEALTHY)
     agent.past = LeadershipHistoryView(PAST, ())
     async with top(agent, in_ascii=True) as pilot:
-        await shows(pilot, "#########_", "__.-._", "web-7 leads")
+        await shows(pilot, "#########_")
         for key in ("1", "d", "n", "question_mark"):
             assert screen(pilot).isascii()
             await pilot.press(key)
@@ -243,18 +212,27 @@ async def test_without_utf_8_every_screen_is_in_ascii() -> None:
         await shows(pilot, "+ done  x failed")
 
 
-async def test_enter_opens_selected_block_and_escape_returns() -> None:
-    """The arrow keys select the block. Escape first clears a filter, if there is one."""
+async def test_elections_and_nodes_fill_the_overview_until_a_job_exists() -> None:
+    """Enter opens the selected election."""
+    agent = FakeAgent(replace(HEALTHY, jobs=()))
+    async with top(agent) as pilot:
+        await shows(pilot, "ELECTION", "VERSION", "web-3")
+        await pilot.press("end", "enter")
+        await shows(pilot, "election reports:")
+        await pilot.press("escape")
+        agent.job_report = JOBS
+        await shows(pilot, "RECENT", "send-mails", "archive")
+        await eventually(lambda: "VERSION" not in screen(pilot))
+
+
+async def test_escape_clears_the_filter_and_then_returns_to_the_overview() -> None:
+    """Tab and the right arrow open the next pane."""
     async with top(FakeAgent(HEALTHY)) as pilot:
-        await shows(pilot, "ELECTIONS")
-        await pilot.press("down", "down", "enter")
-        await shows(pilot, "NODE", "VERSION")
-        await pilot.press("slash", *"web-3", "enter", "escape")
+        await shows(pilot, "RECENT")
+        await pilot.press("tab", "right", "slash", *"web-3", "enter", "escape")
         await shows(pilot, "VERSION", "web-1")
         await pilot.press("escape")
-        await shows(pilot, "ELECTIONS")
-        await pilot.press("up", "up", "slash", *"bill", "enter")
-        await shows(pilot, "LEASE LEFT", "/bill")
+        await shows(pilot, "RECENT")
 
 
 async def test_step_down_needs_no_selection_with_single_election() -> None:
@@ -279,9 +257,9 @@ async def test_events_pane_includes_history_from_before_start() -> None:
     agent = FakeAgent()
     agent.past = LeadershipHistoryView(PAST, ())
     async with top(agent, (100, 24)) as pilot:
-        await shows(pilot, "web-7 leads")
+        await shows(pilot, "leads for")
         await pilot.press("4")
-        await shows(pilot, "06:59:49  ended", "the agent stood still for 14 s")
+        await shows(pilot, "06:59:49 UTC  ended", "the agent stood still for 14 s")
         assert screen(pilot).count("06:59:49") == 1
 
 
@@ -289,5 +267,5 @@ def test_paused_or_unhealthy_node_announces_no_takeover() -> None:
     """It will not claim the vacant election."""
     vacant = examples.VACANT
     for agent in (vacant, replace(vacant, pause=examples.PAUSED.pause), replace(vacant, unfit="disk full")):
-        screen = render_overview(overview_data(agent, ()), (110, 40), 1)
+        screen = render_header(overview_data(agent, ()), (110, 40))
         assert any("may take over" in cell.text for line in screen for cell in line) is (agent is vacant)

@@ -10,6 +10,8 @@ import pytest
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
 from leader.model.gap import late_nonce_prefix
 from leader.model.job_status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
+from leader.model.run_log import RunListing
+from leader.model.services import ServiceStatus
 from leader.problems.model import Problem
 from leader.problems.safeguards import Safeguard, SafeguardReason, SafeguardReport
 from leader.problems.verdict import Verdict
@@ -21,6 +23,7 @@ from leader.tui.web.overview import JOBS_PER_PAGE
 from leader.tui.web.page import write_page
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST, instance, node
 from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, SCHEDULED, WALL_MS
+from tests.unit.tui.test_top_jobs import LOGGED
 
 HOSTILE = """"></td></table></title><script src="//x.example">&lt;'"""
 AT = "2026-11-25T08:00:00Z"
@@ -89,6 +92,7 @@ def parse_page(data: WebPageData = DATA, **query) -> Element:
 
 def parse_job_page(*runs: JobRunSummary, attempts: dict[str, int] | None = None) -> Element:
     """Render and parse the page of a job with these runs, newest first."""
+    runs = tuple(replace(run, started_ms=run.started_ms - index) for index, run in enumerate(runs))
     job = replace(SCHEDULED, runs=runs, recent=tuple(run.state for run in runs))
     return parse_page(
         replace(DATA, jobs=replace(JOBS, jobs=(job,)), run_notes=JobRunNotes(attempts or {})), job=job.job
@@ -119,6 +123,7 @@ def data_with_text(text: str) -> WebPageData:
         replace(JOBS, jobs=(job, replace(job, election="default"))),
         replace(PROBLEMS, problems=(Problem("drift", text), Problem("stuck", text, election=text, job=text))),
         SafeguardReport("a", 0, (Safeguard(text, text, (SafeguardReason(text),)),)),
+        services=[ServiceStatus(text, text, text, True, {})],
     )
 
 
@@ -137,7 +142,15 @@ def test_html_in_names_reasons_and_queries_stays_text(parameter: str) -> None:
 def test_overview_has_tables_of_jobs_elections_servers_nodes_and_history() -> None:
     """Results are given in words, and an empty section has no table."""
     page = parse_page()
-    assert page.texts("h2") == ["Jobs", "Cluster", "Elections", "Redis servers", "Nodes", "Leaderships"]
+    assert page.texts("h2") == [
+        "Jobs",
+        "Last 24 hours",
+        "Cluster",
+        "Elections",
+        "Redis servers",
+        "Nodes",
+        "Leaderships",
+    ]
     assert [len(table.find("tr")) for table in page.find("table")] == [5, 4, 6, 4, 5]
     failing, disabled, *_ = page.rows()
     assert failing == {
@@ -275,3 +288,28 @@ def test_job_page_shows_cluster_problems_but_not_those_of_other_jobs() -> None:
     for expected in ("nobody leads", "next run in 1h", "it has never run", "/etc/cron.d/jobs:2 on web-2"):
         assert expected in page.text
     assert "send-mails" not in page.text
+
+
+def test_problems_link_to_their_jobs() -> None:
+    """That includes the folded line of recovered jobs, and a problem that names only a crontab line."""
+    lost = (Problem("lost-runs", "", job=job, subject="missed") for job in ("a", "b"))
+    problems = (*PROBLEMS.problems, *lost, Problem("crontab", "invalid", location="/etc/cron.d/jobs:2"))
+    data = replace(DATA, jobs=replace(JOBS, jobs=(SCHEDULED,)), problems=replace(PROBLEMS, problems=problems))
+    links = parse_page(data).find("header")[0].links()
+    assert links.items() >= {job: f"?job={job}" for job in ("send-mails", "a", "b", "archive")}.items()
+
+
+def test_overview_lists_services() -> None:
+    """The wording is that of `leader status`."""
+    page = parse_page(replace(DATA, services=[ServiceStatus("default", "worker", "web-1", True, {})]))
+    assert "service worker of default is absent on web-1" in page.texts("p")
+
+
+def test_job_page_lists_logged_runs_of_its_election_or_says_that_the_log_is_down() -> None:
+    """The recent runs are listed in both cases."""
+    data = replace(DATA, jobs=replace(JOBS, jobs=JOBS.jobs[-1:]))
+    listing = RunListing("web-2", WALL_MS, (LOGGED, replace(LOGGED, id="other", election="reports")))
+    for runs, ids in ((listing, ["run", "old-run"]), (None, ["run"])):
+        page = parse_page(replace(data, runs=runs), job="send-mails")
+        assert [row["Run"] for row in page.rows()] == ids
+        assert ("the run log is not available" in page.text) is (runs is None)

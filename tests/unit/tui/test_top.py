@@ -13,7 +13,7 @@ from leader.base.snapshot import LeadershipHistoryView
 from leader.model.job_status import LateRunForecast
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
-from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, node
+from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, PAUSED, node
 from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
 from tests.unit.tui.job_examples import FAILED, JOBS
 
@@ -98,7 +98,7 @@ async def test_filter_hides_non_matching_rows_and_escape_clears_it() -> None:
         await shows(pilot, "default", "reports")
         await pilot.press("slash", *"rep", "enter")
         await shows(pilot, "/rep")
-        await eventually(lambda: "default " not in screen(pilot))
+        await eventually(lambda: "\ndefault " not in screen(pilot))
         await pilot.press("escape")
         await shows(pilot, "default ", "reports ")
 
@@ -119,7 +119,7 @@ async def test_step_down_describes_effect_and_needs_confirmation() -> None:
     """Declining does nothing."""
     agent = FakeAgent(LEADING)
     async with top(agent, (60, 15)) as pilot:
-        await shows(pilot, "8.2s")
+        await shows(pilot, "ELECTION")
         await pilot.press("1", "d")
         await shows(pilot, "hands default over", "y: confirm")
         await pilot.press("n")
@@ -135,7 +135,7 @@ async def test_step_down_describes_effect_and_needs_confirmation() -> None:
 async def test_draw_after_exit_does_not_raise() -> None:
     """The timer and the agent's events briefly outlive the screen."""
     async with top(FakeAgent(LEADING), (60, 15)) as pilot:
-        await shows(pilot, "8.2s")
+        await shows(pilot, "ELECTION")
     pilot.app.draw()
 
 
@@ -145,14 +145,14 @@ async def test_step_down_on_follower_names_leader_to_run_it_on() -> None:
     async with top(agent, (100, 24)) as pilot:
         await shows(pilot, "default")
         await pilot.press("1", "d")
-        await shows(pilot, "web-1 leads it: run `leader step-down default` there")
+        await shows(pilot, "web-1 does: run `leader step-down default` there")
         assert agent.calls == []
 
 
 async def test_top_shows_leader_as_unknown_without_majority() -> None:
     """It appears above all panes and in the election's row."""
     async with top(FakeAgent(NO_MAJORITY), (160, 24)) as pilot:
-        await shows(pilot, "default  unknown")
+        await shows(pilot, "leader     unknown")
         await pilot.press("1")
         await shows(pilot, "CRITICAL  no majority", "LEADER")
         assert "default   unknown" in screen(pilot)
@@ -218,12 +218,12 @@ async def test_job_dialog_shows_the_forecast_of_its_own_election() -> None:
         await shows(pilot, "it is waiting to start late, because no node leads")
 
 
-async def test_events_pane_lists_job_failures_of_the_overview() -> None:
+async def test_events_pane_lists_job_failures() -> None:
     """They come from the job history, because the event stream has only this node's events."""
     async with top(FakeAgent(HEALTHY), (120, 30)) as pilot:
-        await shows(pilot, "job send-mails failed on web-1, exit 75")
+        await shows(pilot, "send-mails")
         await pilot.press("4")
-        await shows(pilot, "CAUSE", "job-failing", "job send-mails failed on web-1, exit 75")
+        await shows(pilot, "job-failing", "job send-mails failed on web-1, exit 75")
 
 
 async def test_top_marks_observer_nodes() -> None:
@@ -231,16 +231,16 @@ async def test_top_marks_observer_nodes() -> None:
     async with top(
         FakeAgent(replace(HEALTHY, nodes=(*HEALTHY.nodes, node("witness", "observer")))), (80, 30)
     ) as pilot:
-        for key, title in (("0", "NODES"), ("2", "REMARK")):
+        for key, title in (("0", "nodes"), ("2", "REMARK")):
             await pilot.press(key)
             await shows(pilot, title, "witness")
-            assert next(line for line in screen(pilot).splitlines() if "witness" in line).endswith("observer")
+            assert "observer" in next(line for line in screen(pilot).splitlines() if "witness" in line)
 
 
 async def test_top_shows_refusal_message_from_agent() -> None:
-    """Only the agent knows the reason, such as a missing permission or candidate."""
-    agent = FakeAgent(LEADING)
-    agent.refusal = "user 1000 may not change anything here"
+    """Only the agent knows the reason, such as a full disk."""
+    agent = FakeAgent(replace(LEADING, pause=PAUSED.pause))
+    agent.refusal = "the change cannot be saved"
     async with top(agent) as pilot:
         await shows(pilot, "8.2s")
         await pilot.press("1")
@@ -260,7 +260,7 @@ async def test_top_dims_last_state_while_agent_is_offline_and_recovers() -> None
         await shows(pilot, "default")
         agent.go_offline()
         await shows(pilot, OFFLINE_MESSAGE, "default ")
-        assert pilot.app.query_one("#overview").dimmed
+        assert pilot.app.query_one("#header").dimmed
         await eventually(lambda: "nobody leads" not in screen(pilot))
         await pilot.press("1")
         await shows(pilot, OFFLINE_MESSAGE, "default ")
@@ -290,7 +290,7 @@ async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
         await pilot.press("tab", "end")
         await shows(pilot, "web-199")
         await pilot.resize_terminal(160, 50)
-        await shows(pilot, "web-199", "web-180", "UTC")
+        await shows(pilot, "web-199", "web-180", "EVENT")
 
 
 async def test_top_handles_resize_and_keys_before_first_response() -> None:

@@ -1,0 +1,107 @@
+"""The web page's picture of the last 24 hours."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.base.clock import utc_iso
+from leader.base.durations import HOUR_MS
+from leader.base.snapshot import LeadershipHistoryView
+from leader.model.day_summary import SLOT_MS, SLOTS, DaySummary, SlotMark, first_slot_ms
+from leader.model.run_log import RunLogGap
+from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST
+from tests.unit.tui.job_examples import WALL_MS
+from tests.unit.tui.test_page import DATA, MANY_JOBS, Element, parse_page
+
+EMPTY = DaySummary(WALL_MS, {}, {}, ())
+
+
+def ago(hours: int) -> int:
+    """Return an earlier time."""
+    return WALL_MS - hours * HOUR_MS
+
+
+def rows(query=(), **changes) -> dict[str, Element]:
+    """Return the picture's rows by their label."""
+    page = parse_page(
+        replace(DATA, **{"view": replace(HEALTHY, elections=(DEFAULT,)), **changes}), **dict(query)
+    )
+    parts = next(div for div in page.find("div") if div.attributes["class"] == "day").descendants
+    return {part.text: parts[index + 1] for index, part in enumerate(parts) if part.tag in ("a", "b", "span")}
+
+
+def hours_ago(percent: float) -> int:
+    """Convert a horizontal position."""
+    return round((WALL_MS - first_slot_ms(WALL_MS) - percent / 100 * SLOTS * SLOT_MS) / HOUR_MS)
+
+
+def spans(row: Element) -> list[tuple[str, int, int]]:
+    """Return each period's class, start and end, from the back to the front."""
+    found = []
+    for box in (svg for svg in row.find("svg") if "x" in svg.attributes):
+        x, width = (float(box.attributes[name][:-1]) for name in ("x", "width"))
+        found.append((box.find("rect")[0].attributes["class"], hours_ago(x), hours_ago(x + width)))
+    return found
+
+
+def test_each_kind_of_run_has_its_own_shape() -> None:
+    """Colours are ignored here."""
+    shapes = set()
+    for mark in SlotMark:
+        row = rows(day=replace(EMPTY, marks={"archive:default": bytes([mark])}))["archive"]
+        shapes.add((*row.texts("text"), *(path.attributes["d"] for path in row.find("path"))))
+    assert len(shapes) == len(SlotMark)
+
+
+def test_trimmed_uncovered_and_unrecorded_time_is_unknown() -> None:
+    """A trim concerns one job. `is-leader` records no run."""
+    found = rows(
+        day=replace(EMPTY, trimmed_ms={"archive:default": ago(20)}, gaps=(RunLogGap(ago(6), ago(4)),))
+    )
+    assert spans(found["invoices"]) == [("unknown", 6, 4)]
+    assert spans(found["archive"]) == [("unknown", 6, 4), ("unknown", 24, 20)]
+    assert ("unknown", 24, 0) in spans(found["python3-5ge4jrtqge"])
+
+
+@pytest.mark.parametrize("day", [None, replace(EMPTY, now_ms=ago(-5)), replace(EMPTY, now_ms=ago(50))])
+def test_whole_day_is_unknown_without_a_usable_summary(day) -> None:
+    """The log is down, or the clock has been stepped."""
+    assert spans(rows(day=day)["archive"]) == [("unknown", 24, 0)]
+
+
+def test_old_summary_keeps_its_times_and_leaves_the_rest_unknown() -> None:
+    """The new one was not ready in time."""
+    marks = {"archive:default": bytes(SLOTS - 1) + bytes([SlotMark.FAILED])}
+    row = rows(day=replace(EMPTY, now_ms=ago(3), marks=marks))["archive"]
+    assert hours_ago(float(row.find("text")[0].attributes["x"][:-1])) == 3
+    assert spans(row) == [("unknown", 3, 0)]
+
+
+def test_band_tells_leaders_vacancies_and_unobserved_time_apart() -> None:
+    """Without a majority, the last leader is known only up to the last response of one."""
+    entries = (
+        replace(PAST[0], node="c", began=utc_iso(ago(5))),
+        replace(PAST[0], node="b", began=utc_iso(ago(12)), ended=utc_iso(ago(6)), gap_ms=HOUR_MS),
+        replace(PAST[0], node="a", began=utc_iso(ago(30)), ended=utc_iso(ago(15)), cause="unseen"),
+    )
+    history = LeadershipHistoryView(entries, ())
+    band = rows(history=history)["leader"]
+    assert spans(band) == [
+        ("unknown", 24, 0),
+        ("unseen", 24, 15),
+        ("led", 12, 6),
+        ("led", 5, 0),
+        ("nobody", 6, 5),
+    ]
+    assert band.texts("text") == ["a?", "b", "c"]
+    silent = tuple(replace(server, answered_ms_ago=2 * HOUR_MS) for server in HEALTHY.instances)
+    view = replace(HEALTHY, instances=silent, elections=(replace(DEFAULT, leader="", unknown="no majority"),))
+    assert ("led", 5, 2) in spans(rows(history=history, view=view)["leader"])
+
+
+def test_picture_has_the_listed_jobs_and_local_hours(set_time_zone) -> None:
+    """It follows the search."""
+    set_time_zone("IST-5:30")
+    found = rows({"search": "job-24"}, jobs=MANY_JOBS)
+    assert list(found) == ["IST", "leader", *(f"job-24{digit}" for digit in range(10))]
+    assert found["IST"].texts("text") == ["16:00", "20:00", "00:00", "04:00", "08:00", "12:00"]

@@ -1,0 +1,156 @@
+"""The way from the job table of `leader top` to a run's output, and the actions that cannot work."""
+
+import re
+from dataclasses import asdict, replace
+
+import pytest
+from textual.events import Key
+
+from leader.model.run_log import ListedRun, RunListing
+from leader.tui.top import panes
+from tests.support.polling import eventually
+from tests.unit.problems.safeguard_examples import healthy_state, report_of
+from tests.unit.tui.examples import HEALTHY, LED, NO_MAJORITY
+from tests.unit.tui.fakes import FakeAgent, screen, shows, top
+from tests.unit.tui.job_examples import FAILED, JOBS, SCHEDULED, UNNAMED, UNNAMED_COMMANDS, WALL_MS
+
+LEADING = replace(HEALTHY, elections=(LED,), jobs=())
+MANY = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=f"job-{number:04}") for number in range(2000)))
+OLD = replace(FAILED, id="old-run", state="done", code=0, started_ms=WALL_MS - 86_400_000)
+LOGGED = ListedRun(
+    **asdict(OLD), job="send-mails", election="default", tick_ms=OLD.started_ms, attempts=1, stop_cause=""
+)
+
+
+def agent_with(report=JOBS, view=LEADING) -> FakeAgent:
+    """Return an agent that has these jobs."""
+    agent = FakeAgent(view)
+    agent.job_report = report
+    return agent
+
+
+async def test_first_screen_lists_at_least_14_jobs_and_formats_only_visible_ones(monkeypatch) -> None:
+    """The header is at its largest for a healthy cluster."""
+    agent = agent_with(MANY, replace(HEALTHY, jobs=()))
+    agent.safeguard_report = report_of(healthy_state("abc"))
+    formatted, job_row = set(), panes._job_row
+    monkeypatch.setattr(panes, "_job_row", lambda job: formatted.add(job.status.job) or job_row(job))
+    async with top(agent) as pilot:
+        await shows(pilot, " OK ", "press g", "job-0000", "job-0013")
+        await pilot.press("end", "up", "enter")
+        await shows(pilot, "job job-1998")
+    assert len(formatted) < 60
+
+
+async def test_enter_opens_a_logged_run_and_escape_goes_back() -> None:
+    """Output is no markup, long lines wrap, and a piece may end inside a line."""
+    agent = agent_with()
+    agent.listing = RunListing("web-2", WALL_MS, (LOGGED,), trimmed_ms=1)
+    async with top(agent) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press("enter")
+        await shows(pilot, "old-run  2026-11-24 07:52:10 UTC  done", "were trimmed")
+        await pilot.press("down", "enter")
+        for piece in (
+            ("[red]a\tb", ""),
+            ("c\n\n" + "x" * 79, ""),
+            ("日本", ""),
+            ("", "omitted"),
+            ("end", ""),
+        ):
+            agent.output.put_nowait(piece)
+        await shows(
+            pilot, "send-mails succeeded", f"\n[red]a  bc\n\n{'x' * 79}\n日本\n[leader: omitted]\nend\n"
+        )
+        await pilot.press("escape")
+        await shows(pilot, "STARTED")
+        await pilot.press("escape")
+        await shows(pilot, "RECENT")
+    assert agent.opened_runs == ["old-run"]
+
+
+async def test_output_follows_its_end_unless_the_user_has_scrolled_up() -> None:
+    """End resumes following."""
+    agent = agent_with()
+    async with top(agent) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press("enter", "enter")
+        agent.output.put_nowait(("".join(f"line {number}.\n" for number in range(100)), ""))
+        await shows(pilot, "line 99.")
+        await pilot.press("home")
+        await shows(pilot, "line 0.")
+        agent.output.put_nowait(("later\n", ""))
+        await eventually(agent.output.empty)
+        await shows(pilot, "line 0.")
+        await pilot.press("end")
+        await shows(pilot, "later")
+        agent.output.put_nowait(("latest\n", ""))
+        await shows(pilot, "latest")
+
+
+async def test_job_lists_recent_runs_until_the_run_log_returns(monkeypatch) -> None:
+    """It says that the list is short."""
+    monkeypatch.setattr("leader.tui.top.job_dialog.REFRESH_S", 0.02)
+    agent = agent_with()
+    async with top(agent) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press("enter")
+        await shows(pilot, "07:51:09 UTC  failed", "the run log is not available")
+        agent.listing = RunListing("web-2", WALL_MS, (LOGGED,))
+        await shows(pilot, "old-run")
+        await eventually(lambda: "not available" not in screen(pilot))
+
+
+async def test_filter_typed_in_one_burst_finds_an_unnamed_job_by_its_command() -> None:
+    """Its letters include the keys for sorting and pausing."""
+    agent = agent_with(UNNAMED)
+    agent.commands = UNNAMED_COMMANDS
+    async with top(agent) as pilot:
+        await shows(pilot, "console app:invoices")
+        for key in (Key("slash", "/"), *(Key(letter, letter) for letter in "sitemap")):
+            pilot.app.post_message(key)
+        await eventually(lambda: re.findall(r"app:(\w+)", screen(pilot)) == ["sitemap"])
+
+
+async def test_unattended_table_stays_at_the_top_when_its_first_job_recovers() -> None:
+    """That job moves to the end of the list."""
+    failing = replace(MANY.jobs[99], failure=FAILED)
+    agent = agent_with(replace(MANY, jobs=(*MANY.jobs[:99], failing)))
+    async with top(agent) as pilot:
+        await shows(pilot, "job-0099")
+        agent.job_report = replace(MANY, jobs=MANY.jobs[:100])
+        await eventually(lambda: "job-0099" not in screen(pilot))
+        await shows(pilot, "job-0000")
+
+
+async def test_job_table_drops_columns_and_cuts_no_cell() -> None:
+    """The name fits at all these widths."""
+    async with top(agent_with(replace(JOBS, jobs=JOBS.jobs[-1:]))) as pilot:
+        for width in range(46, 100, 7):
+            await pilot.resize_terminal(width, 24)
+            await shows(pilot, "exit 75")
+            await eventually(lambda: "…" not in screen(pilot).partition("JOB")[2])
+
+
+@pytest.mark.parametrize(
+    ("view", "keys", "message"),
+    [
+        (NO_MAJORITY, ["x"], "cannot disable a job without a majority"),
+        (NO_MAJORITY, ["enter", "c"], "cannot clear a job without a majority"),
+        (LEADING, ["end", "x"], "is guarded by is-leader"),
+        (LEADING, ["down", "c"], "invoices has no alert to clear"),
+        (LEADING, ["u"], "web-2 is not paused"),
+        (replace(LEADING, nodes=LEADING.nodes[1:2]), ["d"], "no other node can lead"),
+        *((LEADING, [key], "use sudo") for key in "dpxcR"),
+    ],
+)
+async def test_action_that_cannot_work_says_so_without_asking(view, keys, message) -> None:
+    """The user also lacks the permission."""
+    agent = agent_with(view=view)
+    agent.denial = "use sudo"
+    async with top(agent) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press(*keys)
+        await shows(pilot, message)
+        assert "y: confirm" not in screen(pilot)
+    assert [call for call in agent.calls if not call.startswith("logs")] == []
