@@ -37,18 +37,19 @@ class JobSlots:
         self.marks = bytearray(SLOTS)
         self.durations_ms = array("I", [0]) * SLOTS
 
-    def add(self, slot: int, state: str, duration_ms: int, *, is_failure: bool) -> None:
-        """Include a run."""
-        mark = SlotMark.NO_RESULT
-        if is_failure:
-            mark = SlotMark.MISSED if state == RunState.MISSED else SlotMark.FAILED
-        elif state == RunState.DONE:
-            mark = SlotMark.DONE
-            self.durations_ms[slot] = max(1, self.durations_ms[slot], min(duration_ms, MAX_DURATION_MS))
-        self.marks[slot] = max(self.marks[slot], mark)
+    def add_success(self, slot: int, duration_ms: int) -> None:
+        """Include a successful run. It gets its mark once the usual duration is known."""
+        if duration_ms >= self.durations_ms[slot]:
+            self.durations_ms[slot] = min(duration_ms, MAX_DURATION_MS) or 1
 
-    def with_slow_runs(self, recent_ms: Iterable[int]) -> bytes:
-        """Return the final marks. `recent_ms` has the durations of the successful runs in the job's history.
+    def add_other(self, slot: int, state: str, *, is_failure: bool) -> None:
+        """Include any other run, but not a claim that lost to another one."""
+        if state != RunState.TAKEN:
+            failure = SlotMark.MISSED if state == RunState.MISSED else SlotMark.FAILED
+            self.marks[slot] = max(self.marks[slot], failure if is_failure else SlotMark.NO_RESULT)
+
+    def final_marks(self, recent_ms: Iterable[int]) -> bytes:
+        """Return all marks. `recent_ms` has the durations of the successful runs in the job's history.
 
         The usual duration is the median of the day. A nightly job would then only be compared with itself,
         so a job with few runs is also compared with its history. That alone would not do for a frequent job:
@@ -57,12 +58,14 @@ class JobSlots:
         samples = list(filter(None, self.durations_ms))
         if len(samples) < ENOUGH_SAMPLES:
             samples = list((Counter(samples) | Counter(recent_ms)).elements())  # today's runs are in both
-        if len(samples) >= MIN_SAMPLES:
-            usual_ms = sorted(samples)[(len(samples) - 1) // 2]
-            limit_ms = max(SLOW_FACTOR * usual_ms, usual_ms + MIN_SLOW_EXTRA_MS)
-            for slot, duration_ms in enumerate(self.durations_ms):
-                if duration_ms > limit_ms:
-                    self.marks[slot] = max(self.marks[slot], SlotMark.SLOW)
+        usual_ms = (
+            sorted(samples)[(len(samples) - 1) // 2] if len(samples) >= MIN_SAMPLES else MAX_DURATION_MS
+        )
+        limit_ms = max(SLOW_FACTOR * usual_ms, usual_ms + MIN_SLOW_EXTRA_MS)
+        for slot, duration_ms in enumerate(self.durations_ms):
+            if duration_ms:
+                mark = SlotMark.SLOW if duration_ms > limit_ms else SlotMark.DONE
+                self.marks[slot] = max(self.marks[slot], mark)
         return bytes(self.marks)
 
 
@@ -112,15 +115,17 @@ class DaySummarizer:
 
         def add_unwritten(run: LoggedRun) -> None:
             slot = (run.tick_ms - since_ms) // SLOT_MS
-            if run.job in jobs and slot in range(SLOTS) and run.state != RunState.TAKEN:
-                jobs[run.job].add(slot, run.state, run.duration_ms, is_failure=run.entry.is_failure)
+            if run.job not in jobs or slot not in range(SLOTS):
+                return
+            if run.state == RunState.DONE:
+                jobs[run.job].add_success(slot, run.duration_ms)
+            else:
+                jobs[run.job].add_other(slot, run.state, is_failure=run.entry.is_failure)
 
         def finish(job: str) -> tuple[str, bytes]:
             name, _, election = job.partition(":")
             recent = self._histories.get((name, election)).runs
-            return job, jobs[job].with_slow_runs(
-                run.duration_ms for run in recent if run.state == RunState.DONE
-            )
+            return job, jobs[job].final_marks(run.duration_ms for run in recent if run.state == RunState.DONE)
 
         await run_in_slices(collect(add_unwritten, unwritten), owner=self)
         marks = dict(await run_in_slices(collect(finish, jobs), owner=self))
@@ -131,14 +136,17 @@ class DaySummarizer:
 
 
 def _read_slot(jobs: dict[str, JobSlots], since_ms: int, slot: int, db: Connection) -> None:
-    query = """
-        SELECT job, state, max(duration_ms), is_failure FROM runs
-        WHERE tick_ms >= ? AND tick_ms < ? AND state != 'taken' GROUP BY job, state, is_failure
-    """
-    start_ms = since_ms + slot * SLOT_MS
-    for job, state, duration_ms, is_failure in db.execute(query, (start_ms, start_ms + SLOT_MS)):
+    period = since_ms + slot * SLOT_MS, since_ms + (slot + 1) * SLOT_MS
+    # Nearly all rows are successes. One query that also groups by the state is slower.
+    in_slot = "FROM runs WHERE tick_ms >= ? AND tick_ms < ?"
+    successes = f"SELECT job, max(duration_ms) {in_slot} AND state = 'done' GROUP BY job"
+    others = f"SELECT DISTINCT job, state, is_failure {in_slot} AND state != 'done'"
+    for job, duration_ms in db.execute(successes, period):
         if job in jobs:
-            jobs[job].add(slot, state, duration_ms, is_failure=is_failure)
+            jobs[job].add_success(slot, duration_ms)
+    for job, state, is_failure in db.execute(others, period):
+        if job in jobs:
+            jobs[job].add_other(slot, state, is_failure=is_failure)
 
 
 def _read_trims(since_ms: int, db: Connection) -> dict[str, int]:

@@ -38,7 +38,11 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
     now_ms, summary, view = data.problems.now_ms, data.day, data.view
     yield element("h2", "Last 24 hours")
     if summary is None:
-        yield element("p", "The run log is not available now, so the runs are unknown.", class_="yellow")
+        yield element(
+            "p",
+            "The run log is not available or is still being read, so the runs are unknown.",
+            class_="yellow",
+        )
     rows = [element("span", local_time(now_ms, "%Z"), class_="dim"), element("svg", HATCH, *_axis(now_ms))]
     used = {job.status.election for job in jobs}
     for election in [entry for entry in view.elections if not used or entry.election in used][:MAX_BANDS]:

@@ -66,13 +66,13 @@ async def test_job_page_shows_recorded_attempts(agent: Agent, router: Router) ->
     """They are stored apart from the job's history."""
     add_job(agent, "backup")
     agent.job_service.run_control.record_attempt(("backup", "default"), "run", 3)
-    response = router.respond(HttpRequest("GET", "/?job=backup"))
+    response = await router.respond(HttpRequest("GET", "/?job=backup")).produce()
     assert b'data-title="Attempts">3<' in response.body
 
 
 async def test_page_warns_while_job_history_is_loading(router: Router) -> None:
     """Otherwise it would look like a cluster without jobs."""
-    response = router.respond(HttpRequest("GET", "/"))
+    response = await router.respond(HttpRequest("GET", "/")).produce()
     assert b"this may be out of date" in response.body
 
 

@@ -120,9 +120,11 @@ async def test_node_name_cannot_inject_response_headers(path: Path) -> None:
         ("/?job=nope%ff", 404, b"knows no job"),
     ],
 )
-def test_web_page_has_security_headers_and_is_not_cached(target: str, status: int, expected: bytes) -> None:
+async def test_web_page_has_security_headers_and_is_not_cached(
+    target: str, status: int, expected: bytes
+) -> None:
     """An unknown job also gets a page, which keeps refreshing."""
-    response = respond(FakeSource(), HttpRequest("GET", target))
+    response = await respond(FakeSource(), HttpRequest("GET", target)).produce()
     assert response.status == status
     assert response.body.startswith(b"<!doctype html>")
     assert expected in response.body
