@@ -9,7 +9,7 @@ from tests.benchmarks.runs import Run
 TEMPLATE = """\
 # Benchmarks
 
-`make bench` takes about 120 minutes and writes this page. It needs root, and the Debian packages etcd-server,
+`make bench` takes about 130 minutes and writes this page. It needs root, and the Debian packages etcd-server,
 etcd-client, nftables and apache2-utils. All figures are in `data/`. The guide counts
 [missed and repeated runs](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core at a 10 s lease.

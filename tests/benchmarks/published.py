@@ -151,6 +151,24 @@ OTHERS = (
         )
         for output in ("no output", "1 kB of output", "170 kB of output")
     ),
+    *(
+        PublishedRow(
+            f"CPU of `leader top` with 2,000 jobs, {case}, against the jobs pane of version 0.5.0",
+            "screens",
+            f"`leader top` with 2,000 jobs, {case}",
+            ("CPU ratio",),
+        )
+        for case in ("idle", "5 runs a second")
+    ),
+    *(
+        PublishedRow(
+            f"The agent's response to a probe with 2,000 jobs, a full run log and {case}",
+            "screens",
+            f"a probe with 2,000 jobs and {case}",
+            ("worst",),
+        )
+        for case in ("`leader top`", "the page")
+    ),
     PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
     PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
     PublishedRow(

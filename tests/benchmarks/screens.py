@@ -1,0 +1,163 @@
+"""The cost of `leader top` and the web page with 2,000 jobs and a full run log.
+
+    python -m tests.benchmarks.screens [--quick]
+
+One agent has unnamed jobs with ten runs each, and a log whose rows all lie in the last 24 hours. This
+version's `top` and the release's jobs pane watch it together, first while it is idle and then while jobs end.
+
+Goals: `top` uses no more CPU than the release. No screen keeps the agent from answering a probe for a tenth
+of its lease. Needs root and the git history.
+"""
+
+import argparse
+import sqlite3
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+from itertools import cycle
+
+from leader.api.transport import send_request
+from leader.base.capacity import MAX_LINES
+from leader.base.clock import now_ns, wall_ms
+from leader.base.durations import DAY_MS, MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from leader.run_log import run_table
+from leader.run_log.coverage import Period
+from tests.benchmarks.meter import cpu_ns, memory
+from tests.benchmarks.previous_release import install_versions
+from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
+from tests.benchmarks.run_log import RELEASE, log_file
+from tests.benchmarks.run_log_storage import RANDOM, create_run
+from tests.e2e.released import Release
+from tests.e2e.terminal import Terminal, on_terminal
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.example_jobs import install_crontab
+from tests.support.inventories import inventory_of
+from tests.support.job_api import run_job
+from tests.support.polling import until
+
+MAX_DELAY_MS = 1000
+STEP_S, WARM_UP_S = 0.2, 15
+
+
+def main() -> int:
+    """Run the benchmark; return 3 if a goal was missed."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("--quick", action="store_true")
+    seconds = 30 if parser.parse_args().quick else 120
+    with ExitStack() as stack:
+        new, old = install_versions(stack.enter_context(short_directory()), RELEASE)
+        quorum, directory = stack.enter_context(quorum_of(3)), stack.enter_context(short_directory())
+        node = stack.enter_context(Cluster(directory, Settings(quorum.urls, "10s"), "")).add("web1")
+        node.program = new.command
+        jobs = fill(node)
+        term, names = node.leadership().term, cycle(jobs)
+        with top(node, new, b"") as table, top(node, new, b"\r") as job, top(node, old, b"5") as release:
+            terminals = [table, job, release]
+            repeat(lambda: [terminal.read() for terminal in terminals], WARM_UP_S)
+            compare_cpu("idle", terminals, lambda: None, seconds)
+            compare_cpu("5 runs a second", terminals, lambda: run_job(node, next(names)), seconds)
+        measure_delay("no screen", node, lambda: None, seconds // 2)
+        with top(node, new, b"\r") as job:
+            measure_delay("`leader top`", node, job.read, seconds // 2)
+        started_ns = now_ns()
+        until(lambda: b"last around" in fetch_page(node, "/"), "the summary is ready")
+        fetch_page(node, f"/?job={jobs[0]}")
+        figure = Figure("time", (now_ns() - started_ns) / MILLISECOND_NS, "ms")
+        report_row("the first visit with 2,000 jobs", OWN, [figure], "both pages, with the summary")
+        measure_delay("the page", node, partial(visit, node, jobs[0]), seconds)
+        assert node.leadership().term == term
+    return exit_code()
+
+
+def fill(node: Node) -> list[str]:
+    """Start the agent with its jobs and a full log, and return the names of the jobs."""
+    lines = (
+        f"0 1 29 2 * root php /srv/bin/console app:task-{number} >/dev/null 2>&1\n"
+        for number in range(MAX_LINES)
+    )
+    install_crontab(node, f"SHELL={node.program[0]}-once\n{''.join(lines)}")
+    node.start()
+    until(node.leads, "the agent leads")
+    jobs = [line["job"] for line in inventory_of(node)["lines"]]
+    assert len(jobs) == MAX_LINES
+    for job in jobs * 10:
+        assert run_job(node, job) == "yours"
+    node.stop()
+    now_ms = wall_ms()
+    with closing(sqlite3.connect(log_file(node, "runs"))) as db, db:
+        for at_ms in range(now_ms - DAY_MS, now_ms, DAY_MS * len(jobs) // run_table.MAX_RUNS):
+            run_table.add(db, (create_run(job, at_ms, fails=RANDOM.random() < 0.01) for job in jobs))
+        run_table.write_coverage(db, [Period(now_ms - DAY_MS, wall_ms())])
+    node.start()
+    until(node.leads, "the agent leads")
+    inventory_of(node)
+    return jobs
+
+
+@contextmanager
+def top(node: Node, version: Release, keys: bytes) -> Iterator[Terminal]:
+    """Run a version's `top`, and press these keys once it shows the jobs."""
+    environment = node.base_environment() | node.environment | {"TERM": "xterm-256color", "LANG": "C.UTF-8"}
+    with on_terminal([*version.command, "top"], environment) as terminal:
+        terminal.shows("done")
+        terminal.press(keys)
+        terminal.shows("STARTED" if keys == b"\r" else "RESULT")
+        yield terminal
+        assert terminal.process.poll() is None
+
+
+def repeat(step: Callable[[], object], seconds: int) -> None:
+    """Call a function five times a second, or as often as it allows."""
+    deadline_ns = now_ns() + seconds * SECOND_NS
+    while (started_ns := now_ns()) < deadline_ns:
+        step()
+        time.sleep(max(0, STEP_S - (now_ns() - started_ns) / SECOND_NS))
+
+
+def compare_cpu(case: str, terminals: list[Terminal], load: Callable[[], object], seconds: int) -> None:
+    """Report the CPU time of the first screen and of an open job, relative to the last terminal's."""
+    before = {terminal: cpu_ns(terminal.process.pid) for terminal in terminals}
+    repeat(lambda: (load(), [terminal.read() for terminal in terminals]), seconds)
+    table, job, release = (cpu_ns(terminal.process.pid) - start for terminal, start in before.items())
+    figures = (
+        Figure("CPU ratio", table / release, "times", most=1),
+        Figure("with a job open", job / release, "times", most=1),
+        Figure("CPU", 100 * table / (seconds * SECOND_NS), "%"),
+    )
+    report_row(f"`leader top` with 2,000 jobs, {case}", OWN, figures, f"{seconds} s; release {RELEASE}")
+
+
+def fetch_page(node: Node, path: str) -> bytes:
+    """Return a page's HTML."""
+    return send_request(str(node.socket), path, now_ns() + MINUTE_NS)[1]
+
+
+def visit(node: Node, job: str) -> None:
+    """Load the overview and a job's page."""
+    for path, expected in (("/", b"failed: last around"), (f"/?job={job}", b"older runs")):
+        assert expected in fetch_page(node, path), path
+
+
+def measure_delay(case: str, node: Node, step: Callable[[], object], seconds: int) -> None:
+    """Report the slowest of continuous liveness probes, while `step` is repeated."""
+    worst_ns = 0
+    with ThreadPoolExecutor(1) as pool:
+        screen = pool.submit(repeat, step, seconds)
+        while not screen.done():
+            started_ns = now_ns()
+            assert node.get("/livez") == 200
+            worst_ns = max(worst_ns, now_ns() - started_ns)
+            time.sleep(0.005)
+        screen.result()
+    figures = (
+        Figure("worst", worst_ns / MILLISECOND_NS, "ms", most=MAX_DELAY_MS),
+        Figure("RSS", memory(node.pid).rss, "MB"),
+    )
+    report_row(f"a probe with 2,000 jobs and {case}", OWN, figures, f"{seconds} s")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
