@@ -8,6 +8,7 @@ import pytest
 from leader.base.durations import MILLISECOND_NS
 from leader.catch_up.service import CatchUpService
 from leader.claims.coordinator import JobCoordinator
+from leader.tui.local_time import with_local_times
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.job_helpers import (
     UNDECIDED,
@@ -165,7 +166,8 @@ def test_every_screen_shows_the_forecast_until_the_run_starts_late(cluster):
     assert (forecast(follower, "backup"), forecast(follower, "unknown")) == (f"waits: {reason}", "")
     assert forecast(follower, "expired").startswith("stays-missed")
     details = follower.terminal_output("leader jobs backup")
-    assert f"T02:00:00Z: it is waiting to start late, because {reason}" in details
+    due = with_local_times("2026-01-14T02:00:00Z")
+    assert f"{due}: it is waiting to start late, because {reason}" in details
     for command in ("leader jobs backup", "leader health"):
         assert reason in follower.run(command).output
     assert "missed run of" in follower.request("/?job=backup")[1].partition("</header>")[2]

@@ -6,6 +6,7 @@ import pytest
 
 from leader.missed_runs.records import MISS_FILE
 from leader.model.runs import MAX_STORED_RUNS
+from leader.tui.local_time import with_local_times
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.job_helpers import UNDECIDED, job_status, recent, stop_services_until
 
@@ -182,7 +183,7 @@ def test_next_run_follows_the_leaders_schedule(cluster):
     cluster.wait(minutes=1)
     for node in (leader, follower):
         assert " 7h" in node.output_of("leader jobs")
-        assert "T09:00:00Z" in node.terminal_output("leader jobs report")
+        assert with_local_times("2026-01-14T09:00:00Z") in node.terminal_output("leader jobs report")
 
     leader.output_of(f"leader step-down --to {follower}")
     cluster.wait(seconds=10)

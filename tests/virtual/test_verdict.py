@@ -1,5 +1,6 @@
 """The verdict: all commands agree, and a reload invents no problem."""
 
+import re
 import signal
 
 import leader
@@ -9,6 +10,11 @@ from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.alerting import health, run_job
 
 
+def page_without_links(node) -> str:
+    """Return the web page, without the tags that would interrupt its sentences."""
+    return re.sub(r"</?a\b[^>]*>", "", node.request("/")[1])
+
+
 def test_all_commands_begin_with_a_failing_job_and_the_doctor_keeps_its_exit_code(cluster):
     """The doctor's exit code follows its own findings. A mute is shown, and hides nothing."""
     cluster.start(names=ONE_NODE)
@@ -16,7 +22,7 @@ def test_all_commands_begin_with_a_failing_job_and_the_doctor_keeps_its_exit_cod
     run_job(node, "pay", 3)
     node.output_of("leader mute --for 2h --reason 'patch day'")
     doctor, status = node.run("leader doctor"), node.terminal_output("leader status")
-    for text in (doctor.output, health(node), status, node.request("/")[1]):
+    for text in (doctor.output, health(node), status, page_without_links(node)):
         assert text.index("WARNING") < text.index("job pay failed on web1 with exit code 3")
         assert "patch day" in text
     assert "patch day" in node.terminal_output("leader jobs")
@@ -70,7 +76,7 @@ def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):
     node.cron.start()
     cluster.wait_until("02:02:30")
     terminal_health = node.run("sh -c 'TERM=dumb leader health'").output
-    page_header = node.request("/")[1].partition("</header>")[0]
+    page_header = page_without_links(node).partition("</header>")[0]
     for text in (node.terminal_output("leader status"), terminal_health, page_header):
         assert "5 recovered jobs had missed runs in the last hour: a, b, c and 2 more" in text
         assert text.count("in the last hour") == 1
