@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from leader.base.sanitize import printable
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobRunSummary
-from leader.tui.job_list import FAILURE_MARK, RUN_MARKS, SKIPPED_STATES, STATE_STYLES, JobStatusPresenter
+from leader.tui.job_list import SKIPPED_STATES, JobStatusPresenter, run_mark
 from leader.tui.local_time import local_time
 from leader.tui.web.markup import Html, element, join, legend
 
@@ -55,7 +55,7 @@ def duration_chart(job: JobStatusPresenter, attempts: Mapping[str, int]) -> Html
 
 def _labels(run: JobRunSummary, attempts: int) -> Iterator[str]:
     """Yield the lines below a run's bar. They are symbols, because ten words do not fit a phone's width."""
-    yield RUN_MARKS.get(run.state, FAILURE_MARK)
+    yield run_mark(run.state).text
     if run.state == "stopped":
         yield "S"
     if attempts > 1:
@@ -78,5 +78,5 @@ def _bar(job: JobStatusPresenter, run: JobRunSummary, index: int, longest_ms: in
         parts.append(element("text", text, x=f"{middle:g}%", y=top - LABEL_GAP_PX, class_="duration"))
     for number, label in enumerate(labels, 1):
         parts.append(element("text", label, x=f"{middle:g}%", y=BASELINE_PX + number * LINE_PX))
-    style = "green running" if run.state == "running" else STATE_STYLES.get(run.state, "green")
+    style = "green running" if run.state == "running" else run_mark(run.state).style
     return element("g", *parts, class_=style.removeprefix("bold "))
