@@ -24,7 +24,7 @@ RESULT_VERBS: dict[str, str] = {
     RunState.FAILED: "failed",
     RunState.RUNNING: "is running",
 }
-RUN_COLUMNS = (
+LOGGED_RUN_COLUMNS = (
     TableColumn("RUN"),
     TableColumn("STARTED"),
     TableColumn("STATE"),
@@ -42,7 +42,7 @@ RUN_COLUMNS = (
 def logged_run_table(listing: RunListing, labels: JobLabels) -> TableData:
     """Build the table of runs. Labels have spaces, so they are only for a terminal."""
     names = [labelled_name(cell(run.job), labels.get((run.job, run.election))) for run in listing.runs]
-    table = TableData(*RUN_COLUMNS[:2], name_column(names, min_width=12), *RUN_COLUMNS[2:])
+    table = TableData(*LOGGED_RUN_COLUMNS[:2], name_column(names, min_width=12), *LOGGED_RUN_COLUMNS[2:])
     for run, name in zip(listing.runs, names, strict=True):
         run_id, started, *others = run_row(run, listing.now_ms)
         table.add_row(run_id, started, name, *others)
@@ -50,7 +50,7 @@ def logged_run_table(listing: RunListing, labels: JobLabels) -> TableData:
 
 
 def run_row(run: ListedRun, now_ms: int) -> TableRow:
-    """Return the cells of `RUN_COLUMNS`. A plus sign marks the elapsed time of an active run."""
+    """Return the cells of `LOGGED_RUN_COLUMNS`. A plus sign marks the elapsed time of an active run."""
     late_ms, elapsed = run.started_ms - run.tick_ms, short_duration(max(0, now_ms - run.started_ms))
     is_running = run.state == RunState.RUNNING
     return (

@@ -24,7 +24,7 @@ from leader.tui.formatting import cell
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
 from leader.tui.jobs import BLANK, CrontabCommands, job_details
 from leader.tui.local_time import local_time, with_local_times
-from leader.tui.logged_runs import RUN_COLUMNS, describe_run, job_listing_note, run_row, runs_of_job
+from leader.tui.logged_runs import LOGGED_RUN_COLUMNS, describe_run, job_listing_note, run_row, runs_of_job
 from leader.tui.table import OutputPart, StyledText
 from leader.tui.terminal import TerminalReportRenderer
 from leader.tui.top.dialogs import LiveDialog
@@ -106,7 +106,7 @@ class JobDialog(LiveDialog):
         if job and self._runs:
             rows = LazyRows(self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms)))
             run = job.displayed_run
-            self._table.show(RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
+            self._table.show(LOGGED_RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
 
     def _show(self, selector: str, parts: list[OutputPart]) -> None:
         if self._shown.get(selector) != parts:
