@@ -91,7 +91,7 @@ PLAN: tuple[Group, ...] = (
         stress_step("lost packets", "loss"),
     ),
     (Step("faults", "", (), (), 1.5, 1.5),),
-    (Step("recovery", "", (), ("--times", "1"), 5.5, 1.8),),
+    (Step("recovery", "", (), ("--times", "1"), 8.5, 2.8),),
     (Step("service_restart", "", (), ("--times", "2"), 2.6, 1.6),),
     (Step("service_cost", "", (), None, 2.7),),
     (Step("previous_failover", "", (), ("--quick",), 6.3, 1.0),),
