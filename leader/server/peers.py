@@ -79,8 +79,8 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
         return ""
     user = user_name(peer.uid)
     # The package's group can read /etc/leader, so joining it grants more than these commands.
-    alternative = f"if it may know the Redis password, {_how_to_join(user, group)}"
-    return f"user {user} may not do this: use sudo; or, {alternative}"
+    warning = "that can also give it the Redis password"
+    return f"user {user} may not do this: use sudo; or {_how_to_join(user, group)} ({warning})"
 
 
 def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:
@@ -102,8 +102,8 @@ def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collect
 
 def _how_to_join(user: str, group: str) -> str:
     if group_id(group) is None:
-        return f"make the group {group} and put the user in: groupadd {group} && adduser {user} {group}"
-    return f"put it in the group {group}: adduser {user} {group}"
+        return f"make the group {group} and put the user in: groupadd {group} && usermod -aG {group} {user}"
+    return f"put it in the group {group}: usermod -aG {group} {user}"
 
 
 def group_id(name: str) -> int | None:

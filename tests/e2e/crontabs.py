@@ -75,7 +75,7 @@ class Machine:
         subprocess.run(["chown", user, str(file)], check=True)
 
     def add_member(self, user: str, group: str) -> None:
-        """Put a user in a group, as `adduser USER GROUP` does."""
+        """Put a user in a group, as `usermod -aG GROUP USER` does."""
         lines = GROUPS.read_text().splitlines()
         found = next(line for line in lines if line.startswith(f"{group}:"))
         lines[lines.index(found)] = f"{found},{user}" if found[-1] != ":" else f"{found}{user}"

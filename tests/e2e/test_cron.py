@@ -105,5 +105,5 @@ def test_cron_jobs_run_once_per_minute_across_failover_without_mail(cluster: Clu
         for machine in daemons.machines:
             told = sorted(subject.rpartition(" ")[2] for subject in machine.subjects())
             assert told == ["$?", "$?", "printed", "printed"], "authorized users get no mail"
-            sentence = f"put it in the group {GROUP}: adduser {OTHER_USER} {GROUP}\nexit 75\n"
+            sentence = f"put it in the group {GROUP}: usermod -aG {GROUP} {OTHER_USER}\nexit 75\n"
             assert machine.mail_file.read_text().count(sentence) == 2

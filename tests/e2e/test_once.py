@@ -439,7 +439,7 @@ def test_ordinary_user_may_claim_only_as_group_member(cluster: Cluster, job: str
         assert (code, output, complaint) == (0, "ran\n", "")
     else:
         assert (code, output) == (UNDECIDED, "")
-        assert complaint.rstrip().endswith("put it in the group games: adduser nobody games")
+        assert complaint.rstrip().endswith("put it in the group games: usermod -aG games nobody")
 
 
 def test_once_exits_2_for_an_unknown_election(cluster: Cluster) -> None:

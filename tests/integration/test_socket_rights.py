@@ -59,7 +59,7 @@ def test_any_user_may_read_and_only_the_group_may_write(node: Node) -> None:
         ended = run_as_nobody(node, *words.split())
         assert ended.code != 0
         assert ended.stderr.count("\n") == 1, ended.stderr
-        assert f"put it in the group {GROUP.gr_name}: adduser nobody {GROUP.gr_name}" in ended.stderr
+        assert f"put it in the group {GROUP.gr_name}: usermod -aG {GROUP.gr_name} nobody" in ended.stderr
     assert node.leads()
     assert run_as_nobody(node, "pause", "--reason", "test", groups=GROUP.gr_name).code == 0
     assert run_as_nobody(node, "resume", groups=GROUP.gr_name).code == 0

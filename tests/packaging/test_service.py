@@ -155,7 +155,7 @@ def test_only_root_and_group_members_can_pause_node(node: Machine) -> None:
     assert node.succeeds("leader status", user="nobody")
     refused = node.run("leader pause", user="nobody")
     assert refused.code == 1
-    assert "adduser nobody leader" in refused.stderr
+    assert "usermod -aG leader nobody" in refused.stderr
     node.do("usermod --append --groups leader games")
     node.do("leader pause; leader resume", user="games")
 

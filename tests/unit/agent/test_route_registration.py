@@ -91,7 +91,7 @@ async def test_denied_command_is_logged_with_uid_and_pid(
     with caplog.at_level(logging.WARNING):
         response = router.respond(HttpRequest("POST", "/v1/pause", peer=STRANGER))
     assert response.status == 403
-    assert b"adduser" in response.body
+    assert b"usermod" in response.body
     (record,) = caplog.records
     assert record.getMessage().startswith("refused /v1/pause: user 54321 may not do this")
     assert record.fields == {"uid": 54321, "pid": 7}

@@ -211,8 +211,8 @@ def test_once_rejects_malformed_claim_response(path: Path, block: Block) -> None
 def test_unauthorized_claim_raises_refused_with_remedy(path: Path, block: Block) -> None:
     """The agent's message is raised without a retry."""
     source = deciding_source()
-    source.forbidden = "adduser www-data leader"
-    with thread(path, source), pytest.raises(Refused, match="adduser www-data leader"):
+    source.forbidden = "usermod -aG leader www-data"
+    with thread(path, source), pytest.raises(Refused, match="usermod -aG leader www-data"):
         block(path, fail_if_entered)
 
 

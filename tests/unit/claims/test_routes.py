@@ -159,11 +159,11 @@ async def test_claim_for_unknown_election_gets_404_with_existing_elections(path)
 
 async def test_unauthorized_job_request_gets_403_with_remedy(source, path):
     """Reading is still allowed."""
-    source.forbidden = "adduser www-data leader"
+    source.forbidden = "usermod -aG leader www-data"
     for what in ("claim", "run", "end"):
         assert await json_request(path, f"/v1/jobs/report/{what}") == (
             403,
-            {"error": "adduser www-data leader"},
+            {"error": "usermod -aG leader www-data"},
         )
     assert (await json_request(path, "/v1/jobs", method="GET"))[0] == 200
 

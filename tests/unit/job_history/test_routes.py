@@ -86,7 +86,7 @@ class ReadCountingJobsSource(FakeSource):
 )
 async def test_job_actions_except_logs_need_control_permission(path: Path, action: str, status: int) -> None:
     """A job's own user may read its output, so that request reaches the service, which has no such job."""
-    async with serving(path, FakeSource(forbidden="adduser you leader")) as source:
+    async with serving(path, FakeSource(forbidden="usermod -aG leader you")) as source:
         assert (await json_request(path, f"/v1/jobs/report/{action}"))[0] == status
     assert bool(source.operator.denied) == (status == 403)
 
@@ -94,7 +94,7 @@ async def test_job_actions_except_logs_need_control_permission(path: Path, actio
 @pytest.mark.parametrize("action", ["retry", "survivor"])
 async def test_attempt_routes_need_permission_to_run_jobs(path: Path, action: str) -> None:
     """Otherwise any local user could raise an alert about a running job."""
-    async with serving(path, FakeSource(forbidden="adduser you leader")) as source:
+    async with serving(path, FakeSource(forbidden="usermod -aG leader you")) as source:
         assert (await json_request(path, f"/v1/jobs/report/{action}", {"nonce": "first"}))[0] == 403
     assert source.run_control.details(("report", "default")) == ()
 

@@ -61,8 +61,8 @@ async def test_refused_control_request_gets_409_with_reason(target: str) -> None
 @pytest.mark.parametrize("target", [STEP_DOWN, "/v1/pause", "/v1/resume", "/v1/nodes/web-3/forget"])
 async def test_unauthorized_control_request_gets_403_and_is_logged(target: str) -> None:
     """Nothing is changed. A GET request gets 405."""
-    source = FakeSource(forbidden="not you: adduser you leader")
-    assert await ask(source, target, {}) == (403, {"error": "not you: adduser you leader"})
+    source = FakeSource(forbidden="not you: usermod -aG leader you")
+    assert await ask(source, target, {}) == (403, {"error": "not you: usermod -aG leader you"})
     assert source.operator.denied == [target]
     assert not source.operator.orders
     assert (await ask(source, target, method="GET"))[0] == 405

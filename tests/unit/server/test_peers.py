@@ -46,7 +46,7 @@ def test_socketpair_peer_credentials_are_those_of_this_process() -> None:
     ],
 )
 def test_up_to_256_supplementary_groups_are_read(groups: list[int], seen: set[int]) -> None:
-    """`adduser www-data leader` authorizes www-data. With more groups than fit, none count."""
+    """`usermod -aG leader www-data` authorizes www-data. With more groups than fit, none count."""
     with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX) as listening:
         path = Path(folder) / "leader.sock"
         path.parent.chmod(0o755)
@@ -77,15 +77,15 @@ def test_jobs_user_may_claim_but_not_control() -> None:
     """Users match by name. The denial suggests the key first, then the group."""
     assert claim_denial_reason(NOBODY, "games", ("www-data", "nobody")) == ""
     assert control_denial_reason(NOBODY, "games") == (
-        "user nobody may not do this: use sudo; or, if it may know the Redis password, "
-        "put it in the group games: adduser nobody games"
+        "user nobody may not do this: use sudo; or put it in the group games: "
+        "usermod -aG games nobody (that can also give it the Redis password)"
     )
     told = claim_denial_reason(NOBODY, "games", ("www-data",))
-    assert told.index("add it to [jobs] users") < told.index("adduser nobody games")
+    assert told.index("add it to [jobs] users") < told.index("usermod -aG games nobody")
     assert claim_denial_reason(None, "games", ("nobody",)), "who is not known is nobody's user"
 
 
 def test_denial_suggests_groupadd_for_missing_group() -> None:
     """The suggested command works as printed."""
     told = control_denial_reason(NOBODY, "no-such-group")
-    assert told.endswith("groupadd no-such-group && adduser nobody no-such-group")
+    assert told.endswith("groupadd no-such-group && usermod -aG no-such-group nobody")
