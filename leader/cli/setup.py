@@ -4,7 +4,6 @@ Each form validates, writes the missing files and starts the services, so an int
 """
 
 import os
-import shutil
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -16,6 +15,7 @@ from leader.base.plurals import format_server_share
 from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.config.model import Config
 from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.cron.host import local_host
 from leader.election.configuration import compatibility_key
 from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
@@ -226,7 +226,7 @@ def print_next_steps(config: Config) -> None:
     if config.node.observer:
         print("This node is an observer: it never leads, and needs no crontab.")
         return
-    guard = shutil.which("leader-once") or "/usr/bin/leader-once"
+    guard = local_host().once_shell
     print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
     if CronDaemonMonitor().is_running() is False and not has_unknown_scheduler():
         print(

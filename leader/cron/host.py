@@ -26,19 +26,24 @@ from leader.cron.resolve import (
 
 def local_host() -> CronHostEnvironment:
     """Collect the facts about this machine that crontab parsing needs, such as its cron implementation."""
-    sibling = Path(sys.executable).with_name("leader")
-    program = shutil.which("leader") or (str(sibling) if sibling.exists() else "")
     sh_is_dash = Path("/bin/sh").resolve().name == "dash"
     return CronHostEnvironment(
         _has_program,
         is_user,
-        program,
+        _find_leader(),
         _running_cron(),
         resolve_call,
         resolve_line,
         sh_is_dash=sh_is_dash,
         is_late_user=_is_late_user,
     )
+
+
+def _find_leader() -> str:
+    """Return the full path of `leader`, or "". pipx, uv and `pip --user` install it outside sudo's PATH."""
+    directories = (*os.get_exec_path(), str(Path(sys.executable).parent), str(Path(sys.argv[0]).parent))
+    program = shutil.which("leader", path=os.pathsep.join(directories))
+    return str(Path(program).absolute()) if program else ""
 
 
 def _running_cron() -> CronDialect:

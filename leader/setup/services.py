@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 from dataclasses import replace
+from pathlib import Path
 from time import sleep
 
 from leader.base.clock import now_ns
@@ -14,14 +15,17 @@ from leader.redis_client.problems import RedisProblem
 from leader.setup.redis_server import find_local_server, log_tail
 from leader.setup.servers import check_local_server, query_servers
 
-SYSTEMD = ("/run/systemd/system", "/usr/lib/systemd/system/leader-redis.service")
+SYSTEMD_RUNTIME = "/run/systemd/system"
+"""This directory exists while systemd runs. Source: sd_booted(3)."""
+UNIT_DIRECTORIES = ("/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system")
 START_TIMEOUT_NS, POLL_INTERVAL_S = 30_000_000_000, 0.2
 AGENT, REDIS = "leader", "leader-redis"
 
 
 def has_systemd_units() -> bool:
-    """Return whether systemd runs and the packaged units are installed."""
-    return all(map(os.path.exists, SYSTEMD))
+    """Return whether systemd runs and the units are installed, by a package or by hand."""
+    units = (f"{directory}/{REDIS}.service" for directory in UNIT_DIRECTORIES)
+    return Path(SYSTEMD_RUNTIME).exists() and any(map(os.path.exists, units))
 
 
 def systemctl(arguments: str) -> None:

@@ -15,6 +15,8 @@ def test_disabled_unit_is_reported_only_while_it_runs(tmp_path, monkeypatch, sta
     systemctl.write_text(f"#!/bin/sh\ncase $1 in {states}) exit 0;; *) exit 1;; esac\n")
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(services, "SYSTEMD", (tmp_path,))
+    (tmp_path / "leader-redis.service").touch()
+    monkeypatch.setattr(services, "SYSTEMD_RUNTIME", tmp_path)
+    monkeypatch.setattr(services, "UNIT_DIRECTORIES", (tmp_path / "empty", tmp_path))
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "leader.toml")
     assert services.find_disabled_units(config) == disabled
