@@ -8,6 +8,7 @@ the reply contains no command text.
 Both travel on the socket at standard input, since a drop-in for all services may redirect standard output.
 """
 
+import contextlib
 import json
 import math
 import os
@@ -40,12 +41,19 @@ MAX_REQUEST_CHARS = 1_000_000
 def main() -> None:
     """Read the agent's request from the socket on standard input, scan the crontabs and send the result."""
     signal.alarm(SCAN_TIMEOUT_S)  # also if the agent is killed meanwhile
+    # An agent that reloads or stops closes the connection, and needs no reply.
+    with contextlib.suppress(ConnectionError):
+        if line := sys.stdin.readline(MAX_REQUEST_CHARS):
+            reply = scan(Path((*sys.argv[1:], "/")[0]), _parse_request(line))
+            with os.fdopen(sys.stdin.fileno(), "w", encoding="ascii", closefd=False) as connection:
+                connection.write(reply)
+
+
+def _parse_request(line: str) -> CrontabScanSettings:
     try:
-        request = CrontabScanSettings(**json.loads(sys.stdin.readline(MAX_REQUEST_CHARS)))
+        return CrontabScanSettings(**json.loads(line))
     except (ValueError, TypeError):
         sys.exit("leader: the scan request is invalid: reload the agent if it was just upgraded")
-    with os.fdopen(sys.stdin.fileno(), "w", encoding="ascii", closefd=False) as connection:
-        connection.write(scan(Path((*sys.argv[1:], "/")[0]), request))
 
 
 def scan(root: Path, request: CrontabScanSettings) -> str:
