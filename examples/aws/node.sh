@@ -2,10 +2,11 @@
 # User data for the machines of an auto scaling group, on Debian: each node hands over before it is terminated.
 # Run: aws ec2 create-launch-template --launch-template-data "{\"UserData\": \"$(base64 -w0 examples/aws/node.sh)\", …}"
 #
-# It uses the three Redis servers of redis.sh. The package of leader is in a bucket; the instance profile may read that,
-# and the parameter /leader/password. The group shuts a machine down before it removes it, so the agent hands over at
-# SIGTERM, and the others forget the node. Before a spot instance is interrupted, leader-spot does the same two minutes
-# earlier, while jobs can still finish.
+# It uses the three Redis servers of redis.sh. A bucket has the package of leader, and an archive of the files for
+# /etc/cron.d. The instance profile may read those, and the parameter /leader/password.
+#
+# The group shuts a machine down before it removes it, so the agent hands over at SIGTERM, and the others forget the
+# node. Before a spot instance is interrupted, leader-spot does the same two minutes earlier, while jobs can still finish.
 set -eu
 export DEBIAN_FRONTEND=noninteractive AWS_DEFAULT_REGION=eu-west-1
 apt-get update
@@ -70,6 +71,11 @@ username = "agent"
 password_file = "/etc/leader/password"
 END
 leader config check
+
+aws s3 cp s3://my-bucket/crontabs.tar.gz /root/crontabs.tar.gz
+tar --extract --file /root/crontabs.tar.gz --directory /etc/cron.d --no-same-owner --no-overwrite-dir
+# The files keep the archive's modification times, so a running cron may overlook them.
+systemctl restart cron
 
 systemctl daemon-reload
 systemctl enable --now leader leader-spot

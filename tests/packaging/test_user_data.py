@@ -38,7 +38,7 @@ set -eu
 : "$AWS_DEFAULT_REGION"
 case "$1 $2" in
 "ssm get-parameter") echo s3cret ;;
-"s3 cp") cp {SHARED}/leader.deb "$4" ;;
+"s3 cp") cp "{SHARED}/$(basename "$3")" "$4" ;;
 *) exit 1 ;;
 esac
 """
@@ -48,7 +48,7 @@ Status: install ok installed
 Version: 99
 Architecture: all
 Maintainer: nobody
-Description: plays the command of AWS: a password, and a package from a bucket
+Description: plays the command of AWS: a password, and files from a bucket
 
 """
 PREPARE = """
@@ -56,6 +56,8 @@ touch /var/lib/dpkg/info/awscli.list
 cat /root/awscli >>/var/lib/dpkg/status
 """
 """There is no package repository, so the packages that the user data needs must count as installed."""
+CRONTAB = "0 0 1 1 * root leader once report -- true\n"
+PACK_CRONTABS = f"tar --create --gzip --mtime=@1 --file {SHARED}/crontabs.tar.gz --directory /root/cron.d ."
 REDIS_HERE = "[Service]\nPrivateUsers=no\n"
 """A test machine may lack user namespaces, which the Redis unit requires by default."""
 
@@ -114,6 +116,8 @@ def nodes(deb: Path) -> Iterator[list[Node]]:
             boot(booted, REDIS)
         nodes = [Node(booted, f"i-{number}") for number, booted in enumerate(machines[len(SERVERS) :])]
         for node in nodes:
+            node.machine.write("/root/cron.d/report", CRONTAB)
+            node.machine.do(f"{PACK_CRONTABS}; systemctl start cron")
             boot(node.machine, NODE)
         yield nodes
 
@@ -128,6 +132,7 @@ def test_leader_hands_over_on_spot_notice_and_on_shutdown(nodes: list[Node]) -> 
     """A spot notice also stops a long-running job and pauses the node."""
     first = until(lambda: leader(nodes), "a node leads")
     (other,) = [node for node in nodes if node is not first]
+    until(lambda: "report" in first.machine.run("leader jobs").output, "the crontab is scanned")
     # Under load, a request to a server may time out for a moment.
     first.machine.wait_for("leader", lambda: not setup_findings(first), "the doctor finds no setup problem")
 
@@ -153,10 +158,14 @@ def known_nodes(node: Node) -> set[str]:
 
 
 def setup_findings(node: Node) -> set[str]:
-    """Return the doctor's codes about the servers, the configuration and the agent, except slowness."""
+    """Return the doctor's codes about the servers, the configuration, the agent and cron, except slowness."""
     findings = json.loads(node.machine.run("leader doctor --json").output)["findings"]
     codes = {finding["code"] for finding in findings} - {"instance-slow"}
-    return {code for code in codes if code.startswith(("instance-", "configuration-", "agent-"))}
+    return {
+        code
+        for code in codes
+        if code.startswith(("instance-", "configuration-", "agent-", "crontab-not-reloaded"))
+    }
 
 
 def test_example_redis_servers_grant_exactly_the_minimal_acl() -> None:
