@@ -102,8 +102,7 @@ def malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
     if 0 < cron.max_lines < len(texts) - 1:
         yield cron.max_lines + 1
     for entry in crontab.crontab.entries:
-        is_too_long = 0 < cron.max_command_bytes < len(os.fsencode(entry.line[entry.start :]))
-        if is_too_long or (crontab.has_users and not crontab.host.is_user(entry.user)):
+        if crontab.is_too_long(entry) or (crontab.has_users and not crontab.host.is_user(entry.user)):
             yield entry.number
 
 

@@ -31,8 +31,8 @@ class CronDialect:
     """The part of a crontab that is ignored after an invalid line; empty if unknown."""
     files: re.Pattern[str] = ANY_NAME
     """The file names that are read in /etc/cron.d."""
-    max_command_bytes: int = 0
-    """In bytes; 0 if there is no practical limit."""
+    max_command_bytes: int = 131_071
+    """By default, the longest argument that Linux passes to the shell. Source: execve(2)."""
     max_lines: int = 0
     """In lines; 0 if there is no practical limit."""
     forbidden_mode: int = 0

@@ -111,7 +111,7 @@ class CrontabFileScanner:
         if is_accepted:
             errors = [
                 *self._errors(file.name, IncompleteScanReason.MALFORMED, malformed),
-                *self._errors(file.name, IncompleteScanReason.UNRESOLVED, unresolved),
+                *self._errors(file.name, IncompleteScanReason.UNRESOLVED, set(unresolved) - malformed),
             ]
             scan = replace(scan, lines=list(without_malformed(lines, malformed, crontab)), errors=errors)
         # Not every user may raise alerts. And cron has never run a file whose name it does not accept.

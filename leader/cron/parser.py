@@ -296,23 +296,23 @@ class ParsedCrontab:
             else f"{configured}:{cron.path}"
         )
 
+    def is_too_long(self, entry: CronEntry) -> bool:
+        """Return whether cron refuses an entry for the length of its command."""
+        return len(entry.line[entry.start :].encode(errors="replace")) > self.host.cron.max_command_bytes
+
     def _line(self, entry: CronEntry) -> CrontabLine:
         lacks_user = self.has_users and self._is_command(entry)
         if lacks_user:
             entry = replace(entry, user="", start=entry.user_at)
+        if self.is_too_long(entry):
+            # Parsing it could take minutes. Its start is enough to name the job that has stopped.
+            start = entry.line[entry.start : entry.start + self.host.cron.max_command_bytes]
+            return self._with_job(CrontabLine(entry, None, lacks_user=lacks_user), start)
         text, character_fixes, stray_percents = _shell_text(entry, self.host.cron)
         line = CrontabLine(
             entry, None, stray_percents=stray_percents, character_fixes=character_fixes, lacks_user=lacks_user
         )
-        if line.shell == ONCE_SHELL:
-            settings = {
-                _as_argument(name): _as_argument(value)
-                for name, value in entry.settings.items()
-                if name.isidentifier()
-            }
-            environment = settings if self.host.cron.supports_variables else {}
-            job = self.host.resolve_line(_as_argument(text.text), environment, entry.user or self.owner)
-            line = replace(line, job=job)
+        line = self._with_job(line, text.text)
         if line.interpreter not in SHELLS:
             return line
         is_dash = self.host.is_dash(line.interpreter)
@@ -330,6 +330,17 @@ class ParsedCrontab:
                 if is_refused
                 else replace(line, syntax_error=self.host.check_syntax(line.interpreter, text.text))
             )
+
+    def _with_job(self, line: CrontabLine, command: str) -> CrontabLine:
+        """Add the job's name and options to a line whose shell is leader-once."""
+        if line.shell != ONCE_SHELL:
+            return line
+        settings = line.entry.settings if self.host.cron.supports_variables else {}
+        environment = {
+            _as_argument(name): _as_argument(value) for name, value in settings.items() if name.isidentifier()
+        }
+        job = self.host.resolve_line(_as_argument(command), environment, line.entry.user or self.owner)
+        return replace(line, job=job)
 
     def _is_command(self, entry: CronEntry) -> bool:
         """Return whether a system crontab entry omits the user name, so its command starts in that column."""

@@ -113,9 +113,8 @@ def check_length(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             CRITICAL, "crontab-too-long", cron.max_lines + 1, summary, crontab.error_impact, remedy
         )
     for line in crontab.lines:
-        length = len(line.entry.line[line.entry.start :].encode(errors="replace"))
-        if 0 < cron.max_command_bytes < length:
-            summary = f"the command has {length} bytes, more than {cron.max_command_bytes}"
+        if crontab.is_too_long(line.entry):
+            summary = f"the command has more than {cron.max_command_bytes} bytes"
             remedy = "put the command into a script, and call that"
             yield CrontabProblem(
                 CRITICAL, "crontab-too-long", line.entry.number, summary, crontab.error_impact, remedy

@@ -9,7 +9,7 @@ The time runs from the end of the outage (SIGCONT, or the start of the server pr
 reports a leadership that then lasts. It is 0 if the leader from before the outage never gave up.
 An `etcdctl lock` that exits after losing its lease is restarted at once.
 
-Version 0.4.0 is measured in the same way, which needs the git history. Both versions are installed from wheels.
+Version 0.4.0 is measured too, which needs the git history. Both versions are installed from wheels.
 """
 
 import argparse

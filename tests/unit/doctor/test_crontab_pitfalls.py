@@ -253,3 +253,13 @@ def test_non_ascii_crontab_is_checked_in_ascii_locale() -> None:
     )
     assert process.stderr == b""
     assert "crontab-pipe" in {finding["code"] for finding in json.loads(process.stdout)["findings"]}
+
+
+@pytest.mark.parametrize("cron", [HOST.cron, BUSYBOX], ids=["debian", "busybox"])
+def test_command_that_is_too_long_for_cron_is_not_parsed(cron) -> None:
+    """Its job keeps its name, so that an alert can say what has stopped."""
+    text = GUARDED + "root LEADER_JOB=big LEADER_OVERLAP=skip " + "job a | b; " * 170_000
+    host = replace(HOST, cron=cron)
+    (line,) = load_crontab("/etc/cron.d/app", text + "\n", host).lines
+    assert (line.script, line.job.names) == (None, ("big",))
+    assert diagnose(text.replace("root ", ""), host) == "critical too-long"
