@@ -90,9 +90,15 @@ def without_ignored_copies(
 
 
 def check_files(
-    files: Sequence[CrontabFile], elections: Collection[str], host: CronHostEnvironment
+    files: Sequence[CrontabFile],
+    elections: Collection[str],
+    host: CronHostEnvironment,
+    unchecked_severity: FindingSeverity = FindingSeverity.WARNING,
 ) -> Iterator[DoctorFinding]:
-    """Check crontabs, each with its own limits. Election names are not checked if `elections` is empty."""
+    """Check crontabs, each with its own limits. Election names are not checked if `elections` is empty.
+
+    A file that exceeds its limits gets one finding, of `unchecked_severity`.
+    """
     jobs: JobIndex = {}
     privileged = [file for file in files if is_privileged(file.name, host)]
     others = [file for file in files if not is_privileged(file.name, host)]
@@ -106,7 +112,8 @@ def check_files(
         for file, result in zip(group, results, strict=True):
             if isinstance(result, IsolatedFailure):
                 summary = f"{file.name} cannot be checked: {FAILURE_REASONS[result]}"
-                yield unchecked_finding(summary, "move its longest commands into scripts, or split it")
+                finding = unchecked_finding(summary, "move its longest commands into scripts, or split it")
+                yield replace(finding, severity=unchecked_severity)
                 continue
             findings, changed_jobs = result
             jobs.update(changed_jobs)  # for the child process that continues after a failure

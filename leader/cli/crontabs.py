@@ -20,15 +20,17 @@ from leader.base.paths import choose_client_socket
 from leader.cli.app import build, format_usage_error
 from leader.cli.crontab_files import check_files, read_file, unchecked_finding, without_ignored_copies
 from leader.cli.host_facts import listener_credentials
-from leader.config.model import Config
+from leader.config.load import load_for_crontab_check
+from leader.config.model import Config, CrontabCheckConfig
 from leader.cron.clock_change import skipped_minutes
 from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
 from leader.cron.guarded_lines import LeaderCommandArguments
 from leader.cron.host import local_host, may_claim_jobs
+from leader.cron.job_lines import cron_root
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
-from leader.doctor import DoctorFinding
-from leader.errors import UsageError
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.errors import ConfigurationError, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.options import parse_duration_option
 
@@ -41,6 +43,9 @@ DURATION_METAVAR = "D"
 """The metavar of all duration options."""
 
 HELP = {"-h", "--help"}
+
+CONFIGURATION_SKIPPED = "configuration-skipped"
+"""The note on what an offline check has left out. It is always shown."""
 
 
 def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
@@ -55,13 +60,33 @@ def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> 
     )
 
 
+def check_crontabs_offline(paths: Iterable[str], config_path: str) -> list[DoctorFinding]:
+    """Check all lines of crontab files, guarded or not, without connecting to an agent or a server.
+
+    Raises:
+        UsageError: a crontab cannot be read.
+    """
+    config, notes = None, []
+    try:
+        config = load_for_crontab_check(config_path or None)
+    except ConfigurationError as error:
+        summary = "election names and [jobs] users were not checked, because no configuration could be read"
+        remedy = "run this as root on a node, or give a copy of leader.toml with --config"
+        notes = [
+            DoctorFinding(FindingSeverity.INFO, CONFIGURATION_SKIPPED, summary, error.problems[0], remedy)
+        ]
+    host = replace(_configured_host(config, agent_uid=0), checks_unguarded=True)
+    files, elections = [read_file(path, host) for path in paths], config.elections if config else ()
+    return [*notes, *check_files(files, elections, host, FindingSeverity.CRITICAL)]
+
+
 def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
     """Check this machine's crontabs and cron daemon, and return the findings.
 
     An unreadable file produces a warning, not an exception.
     """
     is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
-    host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped)
+    host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped, root=cron_root())
     files, findings = [], []
     for path in paths:
         try:
@@ -78,9 +103,12 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvir
     path, default_path = choose_client_socket(os.environ, socket), choose_client_socket({})
     pid, uid = listener_credentials(path)
     is_alone = path == default_path or listener_credentials(default_path) == (0, 0)
+    return replace(_configured_host(config, uid), socket=path if pid and is_alone else "")
 
+
+def _configured_host(config: Config | CrontabCheckConfig | None, agent_uid: int) -> CronHostEnvironment:
     def is_permitted(user: str) -> bool:
-        return config is not None and may_claim_jobs(user, config.jobs.users, config.api.group, uid)
+        return config is not None and may_claim_jobs(user, config.jobs.users, config.api.group, agent_uid)
 
     return replace(
         local_host(),
@@ -89,7 +117,6 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvir
         # Without a configuration, no user is known to be refused, and none is known to be permitted.
         may_claim=lambda user: config is None or is_permitted(user),
         is_trusted=lambda user: user in ("root", current_user()) or is_permitted(user),
-        socket=path if pid and is_alone else "",
         keeps_output=config is not None and config.jobs.keep_output,
         skipped_minutes=skipped_minutes(wall_ms() // 1000),
     )

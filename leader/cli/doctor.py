@@ -25,7 +25,12 @@ from leader.base.plurals import format_count
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client
 from leader.cli.crontab_files import find_crontabs
-from leader.cli.crontabs import check_crontabs, check_installed_crontabs
+from leader.cli.crontabs import (
+    CONFIGURATION_SKIPPED,
+    check_crontabs,
+    check_crontabs_offline,
+    check_installed_crontabs,
+)
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_safeguards
@@ -33,6 +38,7 @@ from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
+from leader.cron.job_lines import cron_root
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import check_values
 from leader.doctor.inventory import check_command_differences, check_inventories
@@ -187,12 +193,16 @@ CrontabOption = Annotated[
 CrontabArguments = Annotated[
     list[str], typer.Argument(help="More crontabs, after --crontab.", metavar="FILE…", show_default=False)
 ]
+OfflineOption = Annotated[
+    bool, typer.Option("--offline", help="Check only the files of --crontab, as before a deploy.")
+]
 TimeoutOption = Annotated[str, typer.Option("--timeout", help="The timeout for each request.", metavar="D")]
 
 
 def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     crontabs: CrontabOption = [],  # noqa: B006  typer's default for a list
     more_crontabs: CrontabArguments = [],  # noqa: B006
+    offline: OfflineOption = False,
     config: ConfigOption = "",
     socket: SocketOption = "",
     as_json: AsJson = False,
@@ -206,12 +216,21 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     It changes nothing, and takes a little longer than a third of the lease. It begins with the verdict of
     `leader health`, but the exit code follows its own findings: 0 if there are at most notes, 1 otherwise,
     and 78 if the configuration is invalid.
+
+    With `--offline` it checks only those crontabs, guarded or not, and contacts nothing. It then exits 1 only
+    for a critical finding.
     """
     if more_crontabs and not crontabs:
         raise UsageError(f"{more_crontabs[0]} is not expected: put --crontab before crontab files")
+    if offline and not crontabs:
+        raise UsageError("--offline checks only the files that you name: add --crontab FILE")
     timeout_ms = parse_duration_option("--timeout", timeout) or 1
-    paths = (*crontabs, *more_crontabs) or find_crontabs()
+    paths = (*crontabs, *more_crontabs) or find_crontabs(cron_root())
     checked = [CHECKED_CRONTAB + path for path in paths]
+    if offline:
+        found = check_crontabs_offline(paths, config)
+        print_findings(found, checked, None, as_json=as_json, is_verbose=verbose)
+        raise typer.Exit(int(any(finding.severity is FindingSeverity.CRITICAL for finding in found)))
     if crontabs and not is_node(config, socket):
         found = check_crontabs(paths, None, socket)
         print_findings(found, checked, None, as_json=as_json, is_verbose=verbose)
@@ -262,7 +281,8 @@ def print_findings(
     if as_json:
         show_json({"findings": [asdict(finding) for finding in found], "checked": checked})
     else:
-        show(*format_report(found, checked, verdict, is_verbose=is_verbose, is_terminal=sys.stdout.isatty()))
+        is_abridged = sys.stdout.isatty() and all(finding.code != CONFIGURATION_SKIPPED for finding in found)
+        show(*format_report(found, checked, verdict, is_verbose=is_verbose, is_terminal=is_abridged))
 
 
 def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:

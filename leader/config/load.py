@@ -21,6 +21,7 @@ from leader.config.keys import VARIABLES
 from leader.config.model import (
     ApiConfig,
     Config,
+    CrontabCheckConfig,
     ElectionConfig,
     HealthCheckConfig,
     JobsConfig,
@@ -126,6 +127,25 @@ def load_for_redis_server(path: str | None = None) -> Config:
     document, source = _read_document(path, os.environ)
     needed = {key: value for key, value in document.items() if key in {"cluster", "quorum"}}
     return from_document(needed, source, os.environ)
+
+
+def load_for_crontab_check(path: str | None = None) -> CrontabCheckConfig:
+    """Load only the settings on which crontabs depend. Unlike [quorum], they need no access to a secret.
+
+    Raises:
+        ConfigurationError: the file is missing or unreadable, or one of these settings is invalid.
+    """
+    document, source = _read_document(path, os.environ)
+    diagnostics = ConfigDiagnostics(source, os.environ)
+    table = TomlTableReader(diagnostics, "", document)
+    config = CrontabCheckConfig(
+        tuple(_elections(table.table("elections"), diagnostics, lease_ms=0)),
+        _api(table.table("api")),
+        _jobs(table.table("jobs"), diagnostics),
+    )
+    if diagnostics.problems:
+        raise ConfigurationError(diagnostics.problems)
+    return config
 
 
 def _read_document(path: str | None, environ: Mapping[str, str]) -> tuple[dict[str, object], str]:

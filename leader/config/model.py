@@ -265,3 +265,12 @@ class Config:
     origins: Mapping[str, str] = field(default_factory=dict)
     watchdog: WatchdogConfig = field(default_factory=WatchdogConfig)
     jobs: JobsConfig = field(default_factory=JobsConfig)
+
+
+@immutable
+class CrontabCheckConfig:
+    """The part of a `Config` that decides whether a crontab's jobs can run."""
+
+    elections: tuple[str, ...]
+    api: ApiConfig
+    jobs: JobsConfig

@@ -48,7 +48,8 @@ def load_draft(
     elif "crontabs" in path.parts:
         has_users, user = False, path.name if host.is_user(path.name) else ""
     else:
-        has_users, user = name != STDIN_NAME and _names_users(text, host), ""
+        has_users = name != STDIN_NAME and _names_users(text, host)
+        return ParsedCrontab(name, text, has_users, host, elections, file=status, is_format_guessed=True)
     return ParsedCrontab(name, text, has_users, host, elections, user, status)
 
 

@@ -105,6 +105,8 @@ class CronHostEnvironment:
     socket: str = ""
     """The socket of this machine's agent, if exactly one is running."""
     sh_is_dash: bool = True
+    checks_unguarded: bool = False
+    """Whether the doctor also reports the faults of files and lines that do not use `leader`."""
     is_cron_stopped: bool = False
     """Whether the crontabs are installed, and no cron daemon is running."""
     skipped_minutes: range = range(0)
@@ -239,6 +241,8 @@ class ParsedCrontab:
     owner: str = ""
     """The user who owns a per-user crontab, if known."""
     file: os.stat_result | None = None
+    is_format_guessed: bool = False
+    """Whether the file's location does not show if it has a user column."""
 
     @property
     def error_impact(self) -> str:
@@ -271,6 +275,11 @@ class ParsedCrontab:
     def guarded(self) -> list[CrontabLine]:
         """The entries that try to restrict their command to the leader, even if they do so incorrectly."""
         return [line for line in self.lines if line.is_guarded]
+
+    @property
+    def checked_lines(self) -> list[CrontabLine]:
+        """The entries whose schedule and shell syntax the doctor checks."""
+        return self.lines if self.host.checks_unguarded else self.guarded
 
     @cached_property
     def late_user_entries(self) -> list[CronEntry]:

@@ -28,7 +28,7 @@ SETTINGS_OF_COMPOUND = re.compile(
 
 def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report unescaped % characters that truncate a command."""
-    for line in crontab.guarded:
+    for line in crontab.checked_lines:
         if line.stray_percents:
             summary = "the command has a % with no backslash before it"
             impact = "cron ends the command there, and passes the rest to its standard input"
@@ -38,7 +38,7 @@ def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report shell syntax errors."""
-    for line in crontab.guarded:
+    for line in crontab.checked_lines:
         settings = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
         if settings and line.shell == ONCE_SHELL:
             summary = "shell syntax follows a variable assignment, where a program is expected"

@@ -10,14 +10,38 @@ from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
 from leader.cron.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
+from leader.cron.guard_coverage import HARMLESS
+from leader.cron.guarded_lines import WRAPPERS
 from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
-from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
+from leader.cron.parser import (
+    ARGUMENT_START,
+    PASTED_CHARACTER,
+    PASTED_CHARACTERS,
+    USER,
+    CrontabLine,
+    ParsedCrontab,
+)
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.doctor.cron_shell_rules import BASH_BUILTINS
+from leader.jobs.start import BUILT_IN
 
 COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")
 PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
 """The schedule field syntax that every cron supports."""
+KNOWN_COMMANDS = {
+    *BUILT_IN,
+    *BASH_BUILTINS,
+    *HARMLESS,
+    *WRAPPERS,
+    "hash",
+    "kill",
+    "leader",
+    "read",
+    "type",
+    "wait",
+}
+"""First words that are no user names, even if no program has that name."""
 
 
 def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -164,7 +188,7 @@ def _syntax_hint(invalid: InvalidCrontabLine) -> str:
 
 def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report cron schedules that never fire, and schedule fields with a suffix that cron ignores."""
-    for line in crontab.guarded:
+    for line in crontab.checked_lines:
         number, value = (
             line.entry.number,
             WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t")),
@@ -197,7 +221,7 @@ def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a sixth schedule field, which only other schedulers support."""
-    for line in crontab.guarded:
+    for line in crontab.checked_lines:
         first = line.entry.line[line.entry.start :].partition(" ")[0]
         if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
             summary = f"the command begins with {first!r}, as if a schedule had six fields"
@@ -208,7 +232,7 @@ def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report an option before the command, such as cronie's `-n`, that this cron passes to the shell."""
     cron = crontab.host.cron
-    for line in crontab.guarded if cron.ignored_on_error else ():
+    for line in crontab.checked_lines if cron.ignored_on_error else ():
         option = COMMAND_OPTION.match(line.entry.line, line.entry.start)
         # Without a user, the option may be valid once the user is added.
         if option and not line.lacks_user:
@@ -222,7 +246,7 @@ def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report typographic characters and HTML entities in commands."""
-    for line in crontab.guarded:
+    for line in crontab.checked_lines:
         if line.character_fixes:
             first = line.character_fixes[0]
             summary = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
@@ -254,6 +278,33 @@ def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             yield CrontabProblem(
                 CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy, (edit,)
             )
+
+
+def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a draft that was read without a user column, but may name a user who is unknown here."""
+    if not crontab.is_format_guessed or crontab.has_users or crontab.host.cron is ANACRON:
+        return
+    lines = ((line, _possible_user(line)) for line in crontab.checked_lines)
+    unknown: dict[str, int] = {}
+    for line, word in lines:
+        if word and not (
+            crontab.host.is_user(word) or crontab.host.has_program(word, crontab.path(line.entry))
+        ):
+            unknown.setdefault(word, line.entry.number)
+    for word, number in unknown.items():
+        summary = f"the file was read as a user's crontab, and {word!r} is neither a user nor a program here"
+        impact = f"the command is not found; and in /etc/cron.d, {crontab.error_impact}"
+        remedy = (
+            "add the user or the program; to check a system crontab, put it into a directory named cron.d"
+        )
+        yield CrontabProblem(CRITICAL, "crontab-user-unknown", number, summary, impact, remedy)
+
+
+def _possible_user(line: CrontabLine) -> str:
+    """Return the first word of a command if the rest could be a command too, else ""."""
+    word, rest, *_ = *line.entry.line[line.entry.start :].split(maxsplit=1), "", ""
+    is_name = USER.fullmatch(word) and word not in KNOWN_COMMANDS
+    return word if is_name and rest and not ARGUMENT_START.match(rest) else ""
 
 
 def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -293,6 +344,7 @@ RULES = (
     check_command_option,
     check_characters,
     check_user,
+    check_guessed_format,
     check_late_user,
     check_extra_user,
 )

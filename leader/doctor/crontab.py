@@ -75,9 +75,10 @@ def _problems(
 ) -> list[CrontabProblem]:
     """Run the lint rules on a crontab, and return each kind of problem at most once per line.
 
-    Most rules skip files that do not use `leader`.
+    Most rules skip files that do not use `leader`, unless the host asks for them.
     """
-    rules = RULES if crontab.uses_leader else (cron_job_rules.check_unguarded,)
+    is_checked = crontab.uses_leader or crontab.host.checks_unguarded
+    rules = RULES if is_checked else (cron_job_rules.check_unguarded,)
     problems = list(check_encoding(content, crontab.host.cron, crontab.name))
     for rule in rules:
         if rule not in skipped:
