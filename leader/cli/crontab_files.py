@@ -130,4 +130,4 @@ def _check(
 ) -> tuple[list[DoctorFinding], JobIndex]:
     """Return a crontab's findings, and the entries of `host.jobs` that it has extended."""
     findings = check_crontab(file, elections, host)
-    return findings, {key: lines for key, lines in (host.jobs or {}).items() if lines[-1][0] == file.name}
+    return findings, {key: lines for key, lines in (host.jobs or {}).items() if lines[-1].file == file.name}

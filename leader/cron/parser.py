@@ -77,8 +77,21 @@ BEFORE_LITERAL_PERCENT = re.compile(r"(?:\+\S*|://\S*|(?:^|\s)--?[\w-]+(?:\s+|=\
 """Text before a % that was meant literally: a date format, a URL or an option."""
 
 
-JobIndex = dict[tuple[str, ...], list[tuple[str, CronEntry, int]]]
-"""Maps a job's identity to the (file, entry, gap in ms) of each line that runs it."""
+@immutable
+class IndexedJobLine:
+    """What is needed to compare a line with the other lines of its job."""
+
+    file: str
+    entry: CronEntry
+    gap_ms: int
+    command: tuple[str, ...]
+    """The words and redirections of the line, without the guard and its settings."""
+    always_claims: bool
+    """Whether its user may run jobs, and no test precedes its guard."""
+
+
+JobIndex = dict[tuple[str, ...], list[IndexedJobLine]]
+"""Maps a job's identity to the lines that run it."""
 
 
 @immutable

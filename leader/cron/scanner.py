@@ -57,7 +57,8 @@ class CrontabScanner:
 
     @cached_property
     def _files(self) -> CrontabFileScanner:
-        host = replace(self.host, root=self.root)
+        # The child process fills the index, to find lines of different files that compete for a job's runs.
+        host = replace(self.host, root=self.root, jobs={})
         return CrontabFileScanner(host, self.elections, self.zone, self.critical_problems)
 
     def scan(self) -> CrontabInventory:

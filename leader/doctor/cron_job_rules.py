@@ -2,10 +2,8 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 
-from leader.base.shell_parser import ShellCommandList, SimpleShellCommand, TextEdit
-from leader.cron.dialects import schedules_overlap
+from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.cron.guarded_lines import (
     GUARDS,
     ParsedShellLine,
@@ -14,8 +12,7 @@ from leader.cron.guarded_lines import (
     program_words,
     simple_commands,
 )
-from leader.cron.parser import ONCE_SHELL, CrontabLine, JobIndex, ParsedCrontab
-from leader.cron.syntax import CronEntry
+from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 
 SILENT_COMMANDS = {
@@ -94,56 +91,6 @@ def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         yield CrontabProblem(WARNING, "crontab-job-name", line.entry.number, summary, impact, remedy)
 
 
-def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report crontab lines that share a job name and are scheduled for the same time.
-
-    Only one of those lines would run. Identical lines in different files are not reported.
-    """
-    index: JobIndex = {} if crontab.host.jobs is None else crontab.host.jobs
-    for line in crontab.lines:
-        entry = replace(line.entry, user=line.entry.user or crontab.owner)
-        for key, gap_ms, edits in _jobs(line, entry.user):
-            earlier = index.setdefault(key, [])
-            conflicts = (
-                f"line {other.number}" if name == crontab.name else f"{name}, line {other.number}"
-                for name, other, other_gap_ms in earlier
-                if (other.number != entry.number if name == crontab.name else not _is_copy(entry, other))
-                and schedules_overlap(other.schedule, entry.schedule, max(other_gap_ms, gap_ms))
-            )
-            if location := next(conflicts, ""):
-                summary = f"this is the same job as in {location}, at the same time"
-                impact = "only one of the two runs each time"
-                remedy = (
-                    "" if edits else "give it its own name at the start of the line: LEADER_JOB=NAME COMMAND"
-                )
-                yield CrontabProblem(
-                    WARNING, "crontab-same-job", entry.number, summary, impact, remedy, edits
-                )
-            earlier.append((crontab.name, entry, gap_ms))
-
-
-def _is_copy(entry: CronEntry, other: CronEntry) -> bool:
-    return (entry.line, entry.user, entry.settings) == (other.line, other.user, other.settings)
-
-
-def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
-    """Yield a tuple for each job in a crontab line, for detecting lines that share a job name.
-
-    The tuple holds a key that identifies the job, the minimum milliseconds between two runs, and edits
-    that would rename the job. If the job's name was generated automatically, the key includes `user`.
-    """
-    if line.job:
-        if not line.job.error:
-            key = (*line.job.names, line.job.values["--election"])
-            yield key if line.assignments.get("LEADER_JOB") else (*key, user), line.job.gap_ms, ()
-        return
-    for script, call in line.calls:
-        if call.name == "once" and call.parsed.names:
-            word = next(word for word in call.own_arguments if word.text == call.parsed.names[0])
-            edit = script.text.insert_after(word.end, f"-{line.entry.number}")
-            yield (call.parsed.names[0], call.election), call.parsed.gap_ms, (edit,)
-
-
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report crontab lines that have no leadership check and therefore run on every node."""
     others = [line for line in crontab.lines if not (line.is_guarded or line.is_launcher)]
@@ -205,4 +152,4 @@ def _has_output(script: ParsedShellLine, commands: ShellCommandList) -> bool:
     return False
 
 
-RULES = (check_per_machine_jobs, check_job_names, check_duplicate_jobs, check_unguarded, check_mailed_output)
+RULES = (check_per_machine_jobs, check_job_names, check_unguarded, check_mailed_output)

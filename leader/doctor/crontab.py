@@ -12,6 +12,7 @@ from leader.doctor import (
     DoctorFinding,
     FindingSeverity,
     cron_call_rules,
+    cron_duplicate_rules,
     cron_exit_rules,
     cron_file_rules,
     cron_job_rules,
@@ -37,6 +38,7 @@ RULES = (
     *cron_process_rules.RULES,
     *cron_retry_rules.RULES,
     *cron_lock_rules.RULES,
+    *cron_duplicate_rules.RULES,
     *cron_job_rules.RULES,
 )
 """In the order in which their findings are reported."""

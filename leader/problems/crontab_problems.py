@@ -36,6 +36,7 @@ DESCRIPTIONS: Mapping[str, str] = {
     "crontab-percent": "a bare % cuts a command short",
     "crontab-permissions": "cron ignores a crontab because of its owner or mode",
     "crontab-refused": "a crontab line has an invalid setting",
+    "crontab-same-job": "two different commands have the same job name and time",
     "crontab-schedule": "a crontab line has an invalid schedule",
     "crontab-shell": "a crontab's SHELL= names no program",
     "crontab-shell-overridden": "a second SHELL= cancels a crontab's guard",
@@ -57,6 +58,7 @@ NO_START, NO_GUARD = "a job in {file} cannot start", "a job in {file} may run on
 CONSEQUENCES: Mapping[str, str] = {
     "crontab-every-node": "a job in {file} runs on one node only",
     "crontab-gap": "a job in {file} loses runs",
+    "crontab-same-job": "a job in {file} loses runs",
     NOT_RELOADED: "jobs in {file} may keep old times",
     **dict.fromkeys(("crontab-ignored-name", "crontab-no-cron"), "no job in {file} can start"),
     **dict.fromkeys(

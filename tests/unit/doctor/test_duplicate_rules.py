@@ -1,0 +1,53 @@
+"""Lines that share a job name."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.unit.doctor.crontab_cases import HOST, ONCE
+from tests.unit.doctor.test_crontab_pitfalls import diagnose
+
+AT_2, AT_3 = "0 2 * * * root ", "0 3 * * * root "
+NAMED = f"{ONCE}{AT_2}LEADER_JOB=a "
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "in_one_file", "in_two_files"),
+    [
+        (NAMED + "job old", NAMED + "job new", "critical", "critical"),
+        (NAMED + "job >a", NAMED + "job >b", "critical", "critical"),
+        (
+            AT_2 + "cd /v1 && leader once a -- job",
+            AT_2 + "cd /v2 && leader once a -- job",
+            "critical",
+            "critical",
+        ),
+        (NAMED + "job", NAMED + "LEADER_RETRIES=1  job # new", "warning", "warning"),
+        (NAMED + "job", NAMED + "job", "warning", ""),
+        (NAMED + "job shop", f"{ONCE}{AT_3}LEADER_JOB=a job blog", "", "warning"),
+        (NAMED + "job", f"{ONCE}{AT_3}LEADER_JOB=a job", "", ""),
+        (AT_2 + "leader once a -- job", AT_3 + "leader once a --gap 2h -- job again", "warning", "warning"),
+        (
+            AT_2 + "[ -f x ] && leader once a -- job 1",
+            AT_2 + "[ ! -f x ] && leader once a -- job 2",
+            "warning",
+            "warning",
+        ),
+        (NAMED + "job 1", NAMED + "LEADER_SOCKET=/run/other.sock job 2", "", ""),
+        (f"N=a\n{AT_2}leader once $N -- job 1", f"N=b\n{AT_2}leader once $N -- job 2", "", ""),
+    ],
+)
+def test_shared_name_is_critical_if_different_commands_compete(first, second, in_one_file, in_two_files):
+    """A critical finding raises an alert, so a pair that may be intended is at most a warning."""
+    assert diagnose(f"{first}\n{second}", name="/etc/cron.d/a").removesuffix(" same-job") == in_one_file
+    host = replace(HOST, jobs={})
+    assert diagnose(first, host, "/etc/cron.d/a") == ""
+    assert diagnose(second, host, "/etc/cron.d/b").removesuffix(" same-job") == in_two_files
+
+
+@pytest.mark.parametrize(("name", "more"), [("a.2026", ""), ("a", "\nnonsense")])
+def test_file_that_cron_ignores_conflicts_with_no_other(name, more):
+    """Its lines take no run."""
+    host = replace(HOST, jobs={})
+    assert "critical" in diagnose(NAMED + "job old" + more, host, f"/etc/cron.d/{name}")
+    assert diagnose(NAMED + "job new", host, "/etc/cron.d/b") == ""

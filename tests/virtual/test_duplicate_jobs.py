@@ -1,0 +1,36 @@
+"""Crontab lines that have one job name and different commands."""
+
+import pytest
+
+from tests.virtual.agent_views import TWO_NODES
+
+GUARD = "SHELL=/usr/bin/leader-once\n"
+OLD, NEW = (f"*/5 * * * * root LEADER_JOB=mail {release}\n" for release in ("old", "new"))
+
+
+@pytest.mark.parametrize(
+    ("lines", "file"), [(OLD + NEW, "app"), (NEW, "app-2")], ids=["one-file", "two-files"]
+)
+def test_line_that_a_deploy_left_behind_alerts_until_it_is_deleted(cluster, lines, file):
+    """Every run succeeds, so nothing else would show that the old release takes some of them."""
+    cluster.start(GUARD, TWO_NODES)
+    cluster.write_crontab(GUARD + OLD, "app")
+    cluster.write_crontab(GUARD + lines, file)
+    cluster.wait(minutes=8)
+    (alert,) = cluster.alerts.received
+    assert f"a job in /etc/cron.d/{file} loses runs" in alert.summary
+    assert "do:  delete the old line" in cluster.leader().run("leader doctor").output
+
+    cluster.write_crontab(GUARD, "app")
+    cluster.write_crontab(GUARD + NEW, file)
+    cluster.wait(minutes=3)
+    assert "resolved" in cluster.alerts.received[-1].summary
+
+
+def test_doctor_objects_to_two_applications_with_one_job_name(cluster):
+    """Both jobs run, so the cluster stays healthy."""
+    cluster.start(GUARD + "0 4 * * * root LEADER_JOB=backup shop\n", TWO_NODES)
+    cluster.write_crontab(GUARD + "0 5 * * * root LEADER_JOB=backup blog\n", "blog")
+    cluster.wait(minutes=1)
+    assert "WARNING crontab-same-job" in cluster.leader().run("leader doctor").output
+    assert cluster.leader().run("leader health").result == 0
