@@ -21,6 +21,7 @@ from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.cron.ownership import CRON_SPOOLS, crontab_owner, crontab_user
 from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.cron_lock_rules import find_flock_lines
 from leader.doctor.crontab import check_crontab
 from leader.errors import UsageError
 from leader.model.schedule import UTC
@@ -100,6 +101,7 @@ def check_files(
     A file that exceeds its limits gets one finding, of `unchecked_severity`.
     """
     jobs: JobIndex = {}
+    host = replace(host, flock_lines=list(find_flock_lines(files)))
     privileged = [file for file in files if is_privileged(file.name, host)]
     others = [file for file in files if not is_privileged(file.name, host)]
     for group, index, max_cpu_s, timeout_s in (

@@ -149,6 +149,8 @@ class CronHostEnvironment:
 
     jobs: JobIndex | None = None
     """The jobs of all crontabs checked so far; None to check each crontab separately."""
+    flock_lines: Collection[tuple[str, str]] = ()
+    """The file name and text of each line that uses flock, in all crontabs that are checked."""
 
 
 @immutable

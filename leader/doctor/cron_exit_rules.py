@@ -1,4 +1,4 @@
-"""Rules for wrappers and final commands that replace the exit code of a failed job with 0."""
+"""Rules for programs and final commands that replace the exit code of a failed job with 0."""
 
 import re
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from leader.base.shell_parser import (
 )
 from leader.cron.guarded_lines import ParsedShellLine, command_name, program_words, simple_commands
 from leader.cron.parser import ParsedCrontab
-from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
 from leader.doctor.cron_result_rules import HIDDEN_FAILURE, TESTS
 
 CODE = "crontab-exit-code"
@@ -29,6 +29,10 @@ EXPLICIT_RESULTS = {"true", ":", "false", "exit", "exec", "return"}
 EXIT_CODE_VARIABLE = re.compile(r"\$\?|\$\{\?\}")
 EXITS_ON_ERROR = re.compile(r"\bset +-[a-z]*e|errexit")
 OR_OPERATOR = re.compile(r"\|\|\s*")
+CURL_CAN_FAIL = re.compile(
+    r"--fail(?:-with-body)?|--config|-[#0-6BgGiIjJklLnNOpqRsSvZ]*[fK].*|(?!http)\w+://.*"
+)
+"""Matches --fail, also among short options, a file that may contain it, and a URL of another protocol."""
 
 
 def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -46,6 +50,29 @@ def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = "" if is_installed else "install moreutils on every node, and "
             summary = "cronic hides the exit code of the job"
             yield CrontabProblem(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+
+
+def check_curl(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report jobs whose only work is a curl without --fail.
+
+    Beside another program, curl may only report to a monitor, or that program may check the response.
+    """
+    for line in crontab.guarded:
+        for _, root in line.job_scripts:
+            requests = [
+                program_words(command, {"curl"})
+                for script in root.all_scripts()
+                for command, _ in simple_commands(script.tree)
+                if id(command) not in script.nested
+                and command_name(command) not in FOLLOW_UP_PROGRAMS | SHELL_SETUP
+            ]
+            can_fail = (any(CURL_CAN_FAIL.fullmatch(word.text) for word in words) for words in requests)
+            if all(requests) and not all(can_fail):
+                summary = "curl without --fail exits 0 when the server answers with an error, such as 500"
+                remedy = "add --fail, as in: curl --fail --silent --show-error URL"
+                yield CrontabProblem(
+                    INFO, "crontab-http-error", line.entry.number, summary, HIDDEN_FAILURE, remedy
+                )
 
 
 def check_follow_ups(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -180,4 +207,4 @@ def _keep_exit_code(
     )
 
 
-RULES = (check_cronic, check_follow_ups)
+RULES = (check_cronic, check_follow_ups, check_curl)

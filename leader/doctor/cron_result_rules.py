@@ -33,6 +33,12 @@ STOPS_AT_MATCH = re.compile(r"-[A-Za-z]*[qlm].*|--(?:quiet|silent|files-with-mat
 """The options with which grep stops reading early. Such a grep is a test, not a filter."""
 INVERTS_MATCH = re.compile(r"-[A-Za-z]*v[A-Za-z]*|--invert-match")
 DATE_COMMAND = re.compile(r"[(`/ ](?:date|cal)\b")
+PRIMARY_TEST = re.compile(
+    r"pg_is_in_recovery|standby\.signal|recovery\.conf|patronictl\b.*leader|:8008/(?:primary|master|leader)"
+    r"|(?:@@[\w.]*|transaction_)read_only|role:master|\bis_?(?:master|primary|writableprimary)\b",
+    re.IGNORECASE,
+)
+"""The usual ways to ask PostgreSQL, Patroni, MySQL, Redis and MongoDB whether this machine is the primary."""
 LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 
 
@@ -162,6 +168,19 @@ def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str
     )
 
 
+def check_primary_tests(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report guarded lines that choose their machine themselves, by testing for the database's primary."""
+    for line in filter(_tests_for_primary, crontab.guarded):
+        summary = "this line seems to test for the database's primary, so it may be meant for every node"
+        impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
+        remedy = "move it to a file without a guard, or remove the test and connect to the primary's address"
+        yield CrontabProblem(INFO, "crontab-primary-test", line.entry.number, summary, impact, remedy)
+
+
+def _tests_for_primary(line: CrontabLine) -> bool:
+    return PRIMARY_TEST.search(line.entry.line, line.entry.start) is not None
+
+
 def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report lines of the form `TEST && job`, which count as failed runs whenever the test is false.
 
@@ -170,7 +189,8 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.guarded:
         for script in _recorded_scripts(line):
             tests = list(_final_tests(script.tree))
-            if not tests:
+            # After a test for the primary, the usual remedy would hide that the job runs nowhere.
+            if not tests or _tests_for_primary(line):
                 continue
             fixes = [_exit_if_false(script, test) for test in tests if _tests_date(test)]
             edits = tuple(edit for fix in fixes for edit in fix) if all(fixes) else ()
@@ -222,4 +242,4 @@ def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
         yield from root.all_scripts()
 
 
-RULES = (check_pipes, check_filters, check_conditions)
+RULES = (check_pipes, check_filters, check_primary_tests, check_conditions)

@@ -42,7 +42,12 @@ RULES = (
     *cron_job_rules.RULES,
 )
 """In the order in which their findings are reported."""
-ADVISORY_RULES = {*cron_result_rules.RULES, *cron_exit_rules.RULES, *cron_process_rules.RULES}
+ADVISORY_RULES = {
+    *cron_result_rules.RULES,
+    *cron_exit_rules.RULES,
+    *cron_process_rules.RULES,
+    *cron_lock_rules.RULES,
+}
 """Rules that report nothing critical. The agent's scan skips them, because its CPU time is limited."""
 SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election"}
 """The problems that one change of the configuration fixes for all lines."""

@@ -2,6 +2,8 @@
 
 import pytest
 
+from leader.cli.crontab_files import check_files
+from leader.cron.crontab_file import CrontabFile
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST
 from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
@@ -37,3 +39,44 @@ def test_flock_is_a_warning_if_it_causes_false_alerts(text: str, expected: str) 
 def test_flock_remedy_names_the_setting_of_the_lines_guard(prefix: str, setting: str) -> None:
     """The other one would have no effect."""
     assert setting in check_text("stdin", prefix + "flock -n /run/a.lock job\n", (), HOST)[0].remedy
+
+
+def flock_remedies(*texts: str) -> list[str]:
+    """Check these crontabs together, and return the remedies for flock."""
+    files = [CrontabFile(f"draft{number}", f"{text}\n".encode()) for number, text in enumerate(texts)]
+    return [finding.remedy for finding in check_files(files, (), HOST) if finding.code == "crontab-flock"]
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        GUARDED + "flock -w 3600 '/run/import' job nightly",
+        GUARDED + "(flock -n 9 && job nightly) 9>/run/import",
+        EVERY + "flock /run/import leader once nightly -- job",
+        EVERY + "flock /run/import job unguarded",
+    ],
+)
+def test_lock_that_different_jobs_share_is_kept(other: str) -> None:
+    """LEADER_OVERLAP=skip would let them run together. They may be in different files."""
+    line = GUARDED + "LEADER_JOB=hourly flock -n /run/import job"
+    for texts in ([f"{other}\n{line}"], [line, other]):
+        assert {remedy.split()[0] for remedy in flock_remedies(*texts)} == {"keep"}
+
+
+@pytest.mark.parametrize(
+    "other", ["@daily LEADER_JOB=a flock -n /run/a job", "@daily flock -n /run/a2 job", "# flock /run/a job"]
+)
+def test_lock_of_one_job_is_replaced(other: str) -> None:
+    """The job's other line, a similar path and a comment do not share it."""
+    remedies = flock_remedies(f"{GUARDED}LEADER_JOB=a flock -n /run/a job\n{other}")
+    assert {remedy.split()[0] for remedy in remedies} == {"replace"}
+
+
+def test_laravel_scheduler_is_advised_never_to_skip() -> None:
+    """That also holds for the replacement of its flock."""
+    scheduler = "/usr/bin/php /srv/app/artisan schedule:run"
+    assert diagnose(GUARDED + scheduler) == ""
+    assert diagnose(f"{GUARDED}LEADER_OVERLAP=skip {scheduler}") == "info skipped-tasks"
+    assert diagnose(f"{EVERY}leader once app --overlap skip -- {scheduler}") == "info skipped-tasks"
+    (remedy,) = flock_remedies(f"{GUARDED}flock -n /run/app {scheduler}")
+    assert remedy.startswith("remove flock, let the runs overlap")
