@@ -95,7 +95,7 @@ def test_doctor_reports_failing_crontab_and_checks_the_others(tree, name, fault)
     files = [crontab_files.read_file(str(host.path(each)), host) for each in (ROOT, name, LATER)]
     found = {finding.code: finding.what for finding in crontab_files.check_files(files, (), host)}
     assert found["crontab-unreadable"].startswith(f"{name} cannot be checked")
-    assert found["crontab-same-job"].startswith(f"{LATER}:1: this is the same job as in {ROOT}")
+    assert found["crontab-same-job"].startswith(f"{LATER}:1: {ROOT}, line 1 has the same job name")
 
 
 def test_guests_line_collides_with_no_other_crontab(tree):

@@ -249,7 +249,7 @@ def test_any_crontab_text_gives_complete_findings_without_crash(text: str, name:
 def test_crontab_line_of_100000_characters_is_checked(piece: str) -> None:
     """It gets the same findings as a short line, or a syntax finding if no shell accepts it."""
     long = EVERY + "leader run -- job " + piece * (100_000 // len(piece)) + "\n"
-    codes = {each.code for each in check_text("stdin", long, (), HOST)}
+    codes = {each.code for each in check_text("stdin", long, (), replace(HOST, cron=CRONIE))}
     assert {"crontab-run-unbounded", "crontab-syntax"} & codes
 
 

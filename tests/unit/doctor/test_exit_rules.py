@@ -56,7 +56,7 @@ def test_line_that_hides_its_result_is_reported(text: str, expected: str) -> Non
         GUARDED + "job; [ $? -le 1 ]",
         GUARDED + "job && echo done && rm x",
         GUARDED + "job || job --fallback",
-        GUARDED + "curl https://a || curl https://b",
+        GUARDED + "curl -f https://a || curl -f https://b",
         GUARDED + "set -e; job; echo done",
         GUARDED + "sh -ec 'job; echo done'",
         GUARDED + "cd /srv; echo start; job",

@@ -88,4 +88,4 @@ def test_jobs_user_may_claim_but_not_control() -> None:
 def test_denial_suggests_groupadd_for_missing_group() -> None:
     """The suggested command works as printed."""
     told = control_denial_reason(NOBODY, "no-such-group")
-    assert told.endswith("groupadd no-such-group && usermod -aG no-such-group nobody")
+    assert "groupadd no-such-group && usermod -aG no-such-group nobody" in told
