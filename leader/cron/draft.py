@@ -48,9 +48,9 @@ def load_draft(
     elif "crontabs" in path.parts:
         has_users, user = False, path.name if host.is_user(path.name) else ""
     else:
-        has_users = name != STDIN_NAME and _names_users(text, host)
         # Standard input is usually from `crontab -l`, but a deploy may pipe in any file.
         is_guessed = name != STDIN_NAME or host.checks_unguarded
+        has_users = is_guessed and _names_users(text, host)
         return ParsedCrontab(
             name, text, has_users, host, elections, file=status, is_format_guessed=is_guessed
         )

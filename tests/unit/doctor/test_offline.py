@@ -110,3 +110,9 @@ def test_unknown_user_of_a_draft_is_not_taken_for_its_program():
 def test_command_of_a_draft_is_not_taken_for_an_unknown_user(check, command):
     """It starts with a program or with shell syntax, or no command follows its first word."""
     assert check(f"{ONCE}{EVERY}{command}\n", "app.cron") == (0, set())
+
+
+def test_standard_input_may_have_a_user_column():
+    """Without --offline, it is always read as a user's crontab."""
+    text = EVERY + "root leader is-leader && job >log\n"
+    assert check_text("stdin", text, (), replace(HOST, checks_unguarded=True)) == []
