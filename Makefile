@@ -10,7 +10,7 @@ DEMO := .venv/.demo
 PYTEST_OPTIONS = --dist loadgroup --no-loadscope-reorder $(if $(SEEDS),--seeds $(SEEDS)) $(if $(FIGURES),--figures) \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(TESTS)
 PYTEST = $(BIN)/python -m pytest $(PYTEST_OPTIONS)
-PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
+PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
   --only-binary :all: $(if $(UPGRADE),--upgrade)
@@ -125,7 +125,7 @@ completions: $(STAMP) ## bash, zsh and fish completions, in build/completions
 pictures: $(STAMP) ## the screenshots of the README and the manual, from real runs; as root, with cron and chromium
 	@$(BIN)/python -m tests.pictures
 
-deb: $(TOOLS)/.installed ## a Debian package for this distribution, in dist/ (ARCH=arm64 or amd64; PYTHON=python3.12)
+deb: $(TOOLS)/.installed ## a Debian package, in dist/ (ARCH=arm64 or amd64)
 	@$(TOOLS)/bin/python packaging/build.py deb $(PACKAGE_OPTIONS)
 
 rpm: $(TOOLS)/.installed ## the same as an RPM; needs rpmbuild

@@ -6,20 +6,17 @@ Files are staged in a directory that mirrors `/`, from which dpkg-deb or rpmbuil
 import argparse
 import os
 import shutil
-import struct
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from common import MACHINES, source_date
 from contents import add_files
-from environment import create_environment, find_interpreter, min_glibc
+from environment import create_environment
 from formats import RPM_PAYLOADS, PackageSpec, write_deb, write_rpm
 from version import PROJECT
 
 TOOLS = {"deb": ("dpkg-deb", "apt install dpkg"), "rpm": ("rpmbuild", "dnf install rpm-build")}
-PYC_MTIME_OFFSET = 8
-"""Position of the source's modification time in a bytecode file (PEP 552)."""
 
 
 def main() -> None:
@@ -28,15 +25,14 @@ def main() -> None:
     tool, install_command = TOOLS[arguments.format]
     if not shutil.which(tool):
         sys.exit(f"{tool} is required to build this package: {install_command}")
-    interpreter = find_interpreter(arguments.python)
     os.umask(0o022)
     arguments.to.mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(prefix="leader-package-") as scratch:
         root = Path(scratch, "root")
-        packages = create_environment(root, interpreter, MACHINES[arguments.arch])
+        packages = create_environment(root, MACHINES[arguments.arch])
         add_files(root, packages, arguments.format)
         normalize(root, source_date())
-        spec = PackageSpec(arguments.arch, interpreter.version, min_glibc(packages), arguments.compression)
+        spec = PackageSpec(arguments.arch, arguments.compression)
         write = write_deb if arguments.format == "deb" else write_rpm
         print(write(root, spec, arguments.to.resolve()))
 
@@ -44,22 +40,18 @@ def main() -> None:
 def parse_arguments() -> argparse.Namespace:
     """Parse the command line."""
     native = next((name for name, machine in MACHINES.items() if machine == os.uname().machine), None)
-    parser = argparse.ArgumentParser(description="Build a package of leader for this distribution.")
+    parser = argparse.ArgumentParser(description="Build a package of leader.")
     parser.add_argument("format", choices=TOOLS)
     parser.add_argument("--arch", choices=MACHINES, default=native, required=native is None)
-    parser.add_argument("--python", help="default: /usr/bin/python3, or python3.N if that is too old")
+    parser.add_argument("--python", help="ignored: the package runs on every supported Python")
     parser.add_argument("--to", type=Path, default=PROJECT / "dist", help="the output directory")
     parser.add_argument("--compression", choices=RPM_PAYLOADS, default="zstd", help="xz is smaller, but slow")
     return parser.parse_args()
 
 
 def normalize(root: Path, timestamp: int) -> None:
-    """Make permissions and modification times reproducible, keeping the bytecode valid."""
+    """Make permissions and modification times reproducible."""
     for path in (root, *root.rglob("*")):
-        if path.suffix == ".pyc":
-            with path.open("r+b") as bytecode:
-                bytecode.seek(PYC_MTIME_OFFSET)
-                bytecode.write(struct.pack("<I", timestamp))
         if not path.is_symlink():
             path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
         os.utime(path, (timestamp, timestamp), follow_symlinks=False)

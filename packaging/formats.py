@@ -6,12 +6,14 @@ import re
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from common import CONFIGURATION_FILES, MACHINES, PACKAGING, maintainer, run, source_date
+from common import CONFIGURATION_FILES, MACHINES, MIN_GLIBC, PACKAGING, PYTHONS, maintainer, run, source_date
 from version import build_version
 
 TEMPLATES = PACKAGING / "package"
 RPM_PAYLOADS = {"zstd": "w9.zstdio", "xz": "w6.xzdio", "gzip": "w6.gzdio", "none": "w0.gzdio"}
-INCLUDE_LINE = ". ../functions.sh\n"
+INCLUDE_LINE = re.compile(r"^\. \.\./(\w+\.sh)\n", re.MULTILINE)
+PYTHON_NAMES = [f"python{version}" for version in PYTHONS]
+"""The names of both the programs and their packages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,8 +21,6 @@ class PackageSpec:
     """The target platform and compression of a package."""
 
     arch: str
-    python: str
-    glibc: str
     compression: str
 
 
@@ -30,13 +30,17 @@ def write_deb(root: Path, spec: PackageSpec, output: Path) -> Path:
     size_kib = sum(math.ceil(file.stat().st_size / 1024) for file in files)
     control = root / "DEBIAN"
     control.mkdir()
-    (control / "control").write_text(render("deb/control", spec, size=str(size_kib)))
+    (control / "control").write_text(
+        render("deb/control", spec, size=str(size_kib), python=" | ".join(PYTHON_NAMES))
+    )
+    triggers = (f"interest-noawait /usr/bin/{name}\n" for name in ("python3", *PYTHON_NAMES))
+    (control / "triggers").write_text("".join(triggers))
     (control / "conffiles").write_text("".join(f"/{path}\n" for path in CONFIGURATION_FILES))
     with (control / "md5sums").open("w") as checksums:  # for dpkg --verify
         for file in files:
             digest = hashlib.md5(file.read_bytes(), usedforsecurity=False).hexdigest()
             checksums.write(f"{digest}  {file.relative_to(root)}\n")
-    for name in ("postinst", "prerm", "postrm"):
+    for name in ("preinst", "postinst", "prerm", "postrm"):
         (control / name).write_text(script(f"deb/{name}"))
         (control / name).chmod(0o755)
     package = output / f"leader_{build_version()}-1_{spec.arch}.deb"
@@ -47,9 +51,12 @@ def write_deb(root: Path, spec: PackageSpec, output: Path) -> Path:
 
 def write_rpm(root: Path, spec: PackageSpec, output: Path) -> Path:
     """Write the RPM into `output` and return its path. The parent of `root` serves as scratch space."""
-    scripts = {name: script(f"rpm/{name}").replace("%", "%%") for name in ("posttrans", "preun", "postun")}
+    scripts = ("pre", "post", "posttrans", "preun", "postun", "trigger")
+    values = {name: script(f"rpm/{name}").replace("%", "%%") for name in scripts}
+    values["python"] = " or ".join(f"/usr/bin/{name}" for name in PYTHON_NAMES)
+    values["python_packages"] = " ".join(PYTHON_NAMES)
     spec_file = root.with_name("leader.spec")
-    spec_file.write_text(render("rpm/leader.spec", spec, root=str(root), **scripts))
+    spec_file.write_text(render("rpm/leader.spec", spec, root=str(root), **values))
     machine = MACHINES[spec.arch]
     package = output / f"leader-{build_version()}-1.{machine}.rpm"
     macros = {
@@ -65,10 +72,10 @@ def write_rpm(root: Path, spec: PackageSpec, output: Path) -> Path:
 
 def render(template: str, spec: PackageSpec, **values: str) -> str:
     """Return a template with its @name@ placeholders filled in."""
-    values |= asdict(spec) | {"version": build_version(), "maintainer": maintainer()}
+    values |= asdict(spec) | {"version": build_version(), "maintainer": maintainer(), "glibc": MIN_GLIBC}
     return re.sub(r"@(\w+)@", lambda match: values[match[1]], (TEMPLATES / template).read_text())
 
 
 def script(name: str) -> str:
     """Return a package script with the shared functions inlined, as it may run after removal."""
-    return (TEMPLATES / name).read_text().replace(INCLUDE_LINE, (TEMPLATES / "functions.sh").read_text())
+    return INCLUDE_LINE.sub(lambda match: (TEMPLATES / match[1]).read_text(), (TEMPLATES / name).read_text())

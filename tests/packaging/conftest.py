@@ -2,14 +2,11 @@
 
 import os
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.installed import build_once
 from tests.packaging.built import package_to_test
-from tests.packaging.debian13 import build_on_debian13
 from tests.packaging.installed import installed
 from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
@@ -35,14 +32,6 @@ def debian13_root() -> Path:
     if not (root / "etc/debian_version").exists():
         skip_for(".ci/debian13")
     return root
-
-
-@pytest.fixture(scope="session")
-def debian13_deb(debian13_root: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the Debian package that was built on Debian 13."""
-    directory = build_once(tmp_path_factory, "debian13", partial(build_on_debian13, debian13_root))
-    (package,) = directory.glob("*.deb")
-    return package
 
 
 @pytest.fixture(scope="module")

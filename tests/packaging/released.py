@@ -9,24 +9,29 @@ from tests.e2e.released import VERSIONS, extract_release
 
 REASSEMBLED_RELEASE = "c08ba84"
 """This release had no lock file, and its build needs a tool that is no longer installed."""
+BASE_RELEASE = "8675ac3c"
+"""The last release whose package has the same layout."""
 
 
 def build_released_package(commit: str, current: Path, directory: Path) -> Path:
     """Build a release's package, of the same kind as the `current` package."""
     source = extract_release(directory, commit)
     if commit == REASSEMBLED_RELEASE:
-        return _reassemble_deb(source, current, directory)
+        (directory / "base").mkdir()
+        return _reassemble_deb(
+            source, build_released_package(BASE_RELEASE, current, directory / "base"), directory
+        )
     kind, output = current.suffix.removeprefix("."), directory / "packages"
     run([sys.executable, "packaging/build.py", kind, "--to", str(output), "--compression=none"], source)
     (package,) = output.glob(f"*.{kind}")
     return package
 
 
-def _reassemble_deb(source: Path, current: Path, directory: Path) -> Path:
-    """Put the released code, launchers, units and scripts into the current package, beside its libraries."""
+def _reassemble_deb(source: Path, base: Path, directory: Path) -> Path:
+    """Put the released code, launchers, units and scripts into a later package, beside its libraries."""
     version = VERSIONS[REASSEMBLED_RELEASE]
     root = directory / "root"
-    run(["dpkg-deb", "--raw-extract", str(current), str(root)])
+    run(["dpkg-deb", "--raw-extract", str(base), str(root)])
     (code,) = root.glob("usr/lib/leader/lib/*/site-packages/leader")
     for released, target in (("leader", code), ("packaging/systemd", root / "usr/lib/systemd/system")):
         shutil.rmtree(target)

@@ -18,7 +18,7 @@ pytestmark = [
     pytest.mark.timeout(600),  # lintian or a second build shares two cores with five other tests
 ]
 NEXT = "9.9.9"
-PACKAGES = "usr/lib/leader/lib/python3*/site-packages"
+PACKAGES = "usr/lib/leader/dist-packages"
 LAUNCHER_CRONTAB = "/etc/cron.d/leader-catch-up"
 TWO_MINUTES_S = 130.0
 COMPLETIONS = {
@@ -34,7 +34,7 @@ def upgrade(deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("next")
     tree = folder / "tree"
     subprocess.run(["dpkg-deb", "--raw-extract", str(deb), str(tree)], check=True)
-    (init,) = tree.glob(f"{PACKAGES}/leader/__init__.py")
+    init = tree / PACKAGES / "leader/__init__.py"
     control = tree / "DEBIAN/control"
     for file, begins, line in (
         (init, "__version__ = ", f'__version__ = "{NEXT}"'),
@@ -164,11 +164,8 @@ def test_package_recommends_apprise(node: Machine) -> None:
 
 
 @pytest.mark.xdist_group("packages-deb")
-def test_environment_is_isolated_and_tied_to_one_python(node: Machine) -> None:
-    """The package depends on one Python version, and the commands ignore a crontab's PYTHONPATH."""
-    depends = node.do("dpkg-query --show --showformat '${Depends}' leader")
-    python = node.do("python3 -c 'import sys; print(\"%d.%d\" % sys.version_info[:2])'")
-    assert depends.startswith(f"python{python}, ")
+def test_environment_is_isolated(node: Machine) -> None:
+    """The system's Python does not see it, and the commands ignore a crontab's PYTHONPATH."""
     assert node.run("python3 -c 'import leader'").code != 0
     node.write("/srv/evil/leader/__init__.py", "raise SystemExit('evil')")
     assert node.do("PYTHONPATH=/srv/evil leader --version").startswith("leader ")
@@ -191,7 +188,8 @@ def test_man_pages_and_shell_completions_are_installed(node: Machine) -> None:
 
 
 @pytest.mark.xdist_group("packages-deb")
-def test_shipped_bytecode_is_valid(node: Machine) -> None:
+def test_installation_compiles_all_bytecode(node: Machine) -> None:
     """Running as root rewrites no bytecode. Other users cannot write it, and would compile on every call."""
+    node.do("touch /run/before")
     node.do("/usr/lib/leader/bin/python -c 'import leader.cli.main, leader.agent.agent'; leader --version")
-    assert node.do("find /usr/lib/leader -newer /var/lib/dpkg/info/leader.list") == ""
+    assert node.do("find /usr/lib/leader -newer /run/before") == ""

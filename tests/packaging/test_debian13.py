@@ -1,4 +1,4 @@
-"""The package on Debian 13: with Debian's cron and Redis, and with cronie and Valkey."""
+"""The package of Debian 12 on Debian 13: with Debian's cron and Redis, and with cronie and Valkey."""
 
 import json
 import re
@@ -69,10 +69,10 @@ VARIANTS = [
 
 @pytest.mark.parametrize("variant", VARIANTS)
 def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
-    debian13_root: Path, debian13_deb: Path, variant: Variant
+    debian13_root: Path, deb: Path, variant: Variant
 ) -> None:
     """The steps share one cluster, because each scheduled run takes a minute."""
-    with debian13_machines(debian13_root, debian13_deb, *ADDRESSES[:3]) as nodes:
+    with debian13_machines(debian13_root, deb, *ADDRESSES[:3]) as nodes:
         for node in nodes:
             install_extra_packages(node, variant)
         follow_quick_start(nodes)
@@ -105,12 +105,12 @@ def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
 
 @pytest.mark.parametrize("variant", VARIANTS)
 def test_removal_keeps_the_configuration_and_purge_deletes_it(
-    debian13_root: Path, debian13_deb: Path, variant: Variant
+    debian13_root: Path, deb: Path, variant: Variant
 ) -> None:
     """Reinstalling after the removal restarts both services."""
     install = f"apt-get install {SHARED}/{PACKAGE}"
     list_files = "find /etc /run /usr/bin /usr/lib /usr/share /var/lib -name 'leader*'"
-    with debian13_machines(debian13_root, debian13_deb, ADDRESSES[0]) as (node,):
+    with debian13_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
         install_extra_packages(node, variant)
         files_before = node.do(list_files)
         node.do(install, within_s=INSTALL_TIMEOUT_S)

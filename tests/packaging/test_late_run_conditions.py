@@ -272,11 +272,9 @@ def miss_the_runs(node: Machine, probes: tuple[Probe, ...], clock: WallClock) ->
     scope="module",
     params=[pytest.param(cron, marks=pytest.mark.xdist_group(f"late-{cron}")) for cron in PROBES],
 )
-def probed(
-    request: pytest.FixtureRequest, debian13_root: Path, debian13_deb: Path
-) -> Iterator[ProbedMachine]:
+def probed(request: pytest.FixtureRequest, debian13_root: Path, deb: Path) -> Iterator[ProbedMachine]:
     """Yield a machine on which each probe has been due on schedule, and late."""
-    with debian13_machines(debian13_root, debian13_deb, ADDRESSES[0]) as (node,):
+    with debian13_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
         machine = ProbedMachine(node, request.param)
         node.do(f"apt-get install {SHARED}/{PACKAGE} && systemctl stop cron", within_s=INSTALL_TIMEOUT_S)
         install_cron(node, machine.cron)

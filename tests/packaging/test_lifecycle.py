@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -161,6 +162,42 @@ def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
         assert_launcher_is_silent(host)
         assert "no such table" in host.do("leader job logs backup")
         assert host.do("leader once backup --gap 1ms -- echo ran 2>/dev/null") == "", "the job is disabled"
+
+
+JOBS_DURING_CHANGE = """
+leader once long-$1 -c 'touch /run/started; until [ -e /run/finish ]; do sleep 0.2; done' &
+until [ -e /run/finish ]; do
+    count=$((count + 1))
+    leader-once -c "LEADER_JOB=short-$1-$count true" || exit
+done
+wait $! && echo $((count + 1))
+"""
+"""Runs one long job, and short ones without a pause. Prints their number."""
+
+
+def test_no_run_is_lost_while_version_0_5_is_replaced_or_restored(
+    host: Machine, package: Path, tmp_path: Path
+) -> None:
+    """Its libraries are in another directory. The downgrade leaves nothing of the new layout behind."""
+    released = build_released_package("8675ac3c", package, tmp_path)
+    install(host, released)
+    host.do("leader setup 10.0.0.11")
+    wait_for_leader(host, "0.5.0")
+    host.write("/run/jobs", JOBS_DURING_CHANGE)
+    list_files = "find /usr/lib/leader -name __pycache__ -prune -o -print | sort"
+    files, started = host.do(list_files), 0
+
+    for target, version in ((package, __version__), (released, "0.5.0")):
+        host.do("rm -f /run/started /run/finish")
+        with ThreadPoolExecutor() as pool:
+            jobs = pool.submit(host.do, f"sh /run/jobs {version}", within_s=180)
+            until(lambda: host.succeeds("test -e /run/started"), "the long job runs")
+            install(host, target, REPLACE)
+            wait_for_leader(host, version)
+            host.do("touch /run/finish")
+            started += int(jobs.result())
+    until(lambda: host.run("leader jobs").output.split().count("done") == started, "all runs are recorded")
+    assert host.do(list_files) == files
 
 
 def log_a_run(host: Machine, job: str) -> None:

@@ -10,6 +10,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests.e2e.installed import PROJECT, run
+from tests.packaging.pythons import PYTHONS
 
 PYPROJECT = tomllib.loads((PROJECT / "pyproject.toml").read_text())
 REQUIREMENTS = {
@@ -40,7 +41,7 @@ def test_lock_satisfies_pyproject(lock: str) -> None:
 def test_package_has_exactly_the_required_dependencies(deb: Path, tmp_path: Path) -> None:
     """Following the requirements on every supported Python reaches all locked packages, and no others."""
     run(["dpkg-deb", "--extract", str(deb), str(tmp_path)])
-    paths = [str(path) for path in tmp_path.glob("usr/lib/leader/lib/*/site-packages")]
+    paths = [str(tmp_path / "usr/lib/leader/dist-packages")]
     installed = {canonicalize_name(package.name): package for package in distributions(path=paths)}
     required = {}
     pending = [Requirement(text) for text in REQUIREMENTS["runtime"]]
@@ -52,7 +53,7 @@ def test_package_has_exactly_the_required_dependencies(deb: Path, tmp_path: Path
         environments = [
             {"extra": extra, "python_version": python, "python_full_version": f"{python}.0"}
             for extra in ("", *requirement.extras)
-            for python in ("3.11", "3.12", "3.13", "3.14")
+            for python in PYTHONS
         ]
         pending += [
             child

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.packaging.built import download_locked_wheels
-from tests.packaging.installed import INSTALLER
+from tests.packaging.installed import INSTALLER, installed
 from tests.packaging.machine import SHARED, machine
+from tests.packaging.pythons import PYTHONS
 from tests.support.node import PROJECT
 from tests.support.polling import until
 
@@ -30,17 +31,17 @@ def find_python39() -> Path:
 
 
 def test_packages_build_and_run_with_a_versioned_interpreter() -> None:
-    """Plain `make deb rpm` in a fresh copy of the source finds python3.N, and both packages run a job."""
+    """Both the build and the installation find python3.N, and `PYTHON=` is still accepted."""
     python39 = find_python39()
     with machine() as node:
         ignored = shutil.ignore_patterns(".*", "build", "dist", "__pycache__")
         shutil.copytree(PROJECT, node.shared / "source", ignore=ignored)
-        download_locked_wheels(node.shared / "wheels")
+        for version in PYTHONS:
+            download_locked_wheels(node.shared / "wheels", version)
         node.do(f"ln -sf {python39} /usr/bin/python3; ip address add 10.0.0.11/32 dev lo")
         assert node.do("python3 -V").startswith("Python 3.9.")
 
-        node.do(f"{MAKE} deb rpm", within_s=700)
-        assert "python3 is Python 3.9, but leader needs 3.11" in node.run(f"{MAKE} deb PYTHON=python3").stderr
+        node.do(f"{MAKE} deb && {MAKE} rpm PYTHON=python3", within_s=700)
 
         for suffix, remove in ((".deb", "dpkg --purge"), (".rpm", "rpm --erase")):
             node.do(f"{INSTALLER[suffix]} {SHARED}/source/dist/*{suffix}")
@@ -48,3 +49,27 @@ def test_packages_build_and_run_with_a_versioned_interpreter() -> None:
             until(lambda: node.succeeds("leader is-leader", user="nobody"), "the node leads")
             assert node.do("leader-once -c 'echo ran'") == "ran"
             node.do(f"{remove} leader")
+
+
+def test_unsupported_python_is_refused_with_the_supported_versions(deb: Path) -> None:
+    """No guard exits 1, which would mean that another node leads. Reinstalling finds python3.N again."""
+    reinstall = f"dpkg --install {SHARED}/leader.deb"
+    with installed(deb) as node:
+        node.do(f"ln -sf {find_python39()} /usr/bin/python3")
+        for command, code in (
+            ("leader is-leader", 3),
+            ("leader once a -- true", 75),
+            ("leader-once -c true", 75),
+        ):
+            result = node.run(command)
+            assert result.code == code
+            assert result.stderr.startswith(
+                "leader: this package does not run on Python 3.9: install Python 3.11"
+            )
+
+        node.do("mv /usr/bin/python3.11 /root")
+        result = node.run(reinstall)
+        assert result.code != 0
+        assert "no supported Python is installed" in result.stderr
+
+        node.do(f"mv /root/python3.11 /usr/bin && {reinstall} && leader --version")

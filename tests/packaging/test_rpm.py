@@ -7,6 +7,7 @@ import pytest
 
 from tests.packaging.installed import installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED
+from tests.packaging.pythons import PYTHONS
 
 pytestmark = [
     pytest.mark.slow,
@@ -22,15 +23,10 @@ def query(rpm: Path, *options: str) -> str:
 
 
 def test_rpm_has_valid_digests_and_dependencies(rpm: Path) -> None:
-    """It requires the Python version that it was built for."""
+    """It requires any one of the supported Pythons."""
     subprocess.run(["rpm", "--checksig", "--nosignature", str(rpm)], check=True, capture_output=True)
-    python = subprocess.run(
-        ["/usr/bin/python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"],
-        capture_output=True,
-        text=True,
-        check=True,
-    ).stdout.strip()
-    assert f"/usr/bin/python{python}" in query(rpm, "--requires").splitlines()
+    pythons = " or ".join(f"/usr/bin/python{version}" for version in PYTHONS)
+    assert f"({pythons})" in query(rpm, "--requires").splitlines()
     files = query(rpm, "--list").splitlines()
     assert {
         "/usr/bin/leader",

@@ -1,6 +1,6 @@
 """The packages' shell scripts: static checks, and their treatment of the service account without systemd.
 
-The scripts run from the source tree, on a node with its own /etc, /var, /run and processes.
+The scripts run from the source tree, on a node with its own /etc, /var, /run, /usr/lib and processes.
 """
 
 import signal
@@ -28,6 +28,10 @@ set +m
 create_user
 install -d -o leader -g leader /run/leader /var/lib/leader
 mkfifo -m 666 /run/started
+mkdir /mnt/lib /mnt/lib-work
+mount -t overlay -o lowerdir=/usr/lib,upperdir=/mnt/lib,workdir=/mnt/lib-work overlay /usr/lib &&
+    install -D /dev/null /usr/lib/leader/lib/$(readlink /usr/bin/python3)/site-packages/leader.pth &&
+    mkdir -p /usr/lib/leader/dist-packages
 """
 
 

@@ -24,6 +24,7 @@ DEBIAN_PACKAGES = {
     "arping": "iputils-arping",
     "busybox": "busybox-static",
     "celery": "celery python3-redis",
+    "createrepo_c": "createrepo-c",
     "crontab": "cron",
     "dpkg-deb": "dpkg",
     "flock": "util-linux",

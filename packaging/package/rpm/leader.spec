@@ -16,12 +16,13 @@ License: MIT
 Packager: @maintainer@
 # The bundled Python packages are private, and must not satisfy other packages' dependencies.
 AutoReqProv: no
-# The package that provides this file is python3 on some distributions and python3.N on others.
-Requires: /usr/bin/python@python@
+# The package that provides such a file is python3 on some distributions and python3.N on others.
+Requires: (@python@)
 Requires: glibc >= @glibc@, cronie, grep, openssl, procps-ng, shadow-utils, util-linux
 Requires: (valkey or redis >= 6.2 or redis6 >= 6.2)
 Recommends: apprise
-Suggests: openssh-clients
+# This makes dnf choose Valkey where it has both servers.
+Suggests: openssh-clients, valkey
 
 %description
 Every machine has the same crontab, and only the leader runs its jobs:
@@ -35,8 +36,20 @@ per scheduled run in the whole cluster (leader once).
 mkdir -p "%{buildroot}"
 cp -a "@root@/." "%{buildroot}"
 
+%pre
+@pre@
+
+%post
+@post@
+
 %posttrans
 @posttrans@
+
+%triggerin -- python3 @python_packages@
+@trigger@
+
+%triggerpostun -- python3 @python_packages@
+@trigger@
 
 %preun
 @preun@
