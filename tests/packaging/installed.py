@@ -36,9 +36,14 @@ def installed(package: Path) -> Iterator[Machine]:
     with machine() as booted:
         shutil.copy(package, booted.shared / f"leader{package.suffix}")
         booted.do(f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}")
-        booted.write("/etc/systemd/system/redis@.service", SERVER)
-        booted.do("systemctl daemon-reload; systemctl start " + " ".join(f"redis@{port}" for port in PORTS))
+        start_servers(booted)
         yield booted
+
+
+def start_servers(booted: Machine) -> None:
+    """Start the three servers."""
+    booted.write("/etc/systemd/system/redis@.service", SERVER)
+    booted.do("systemctl daemon-reload; systemctl start " + " ".join(f"redis@{port}" for port in PORTS))
 
 
 def configure(booted: Machine, more: str = "") -> None:
