@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.packaging.bare import PACKAGE, bare_machines, readme_script, token_of
-from tests.packaging.installed import FILE, PORTS, SERVER, term
+from tests.packaging.installed import FILE, PORTS, start_servers, term
 from tests.packaging.machine import SHARED, Machine, machine
 from tests.packaging.ssh_cluster import enable_ssh
 from tests.packaging.test_five_minutes import RUN_TIMEOUT_S, run_minutes
@@ -32,6 +32,7 @@ FILES = [
     "ansible/hosts.yml",
     "ansible/roles/leader/defaults/main.yml",
     "ansible/roles/leader/handlers/main.yml",
+    "ansible/roles/leader/tasks/check_crontabs.yml",
     "ansible/roles/leader/tasks/main.yml",
     "ansible/roles/leader/tasks/setup.yml",
     "ansible/roles/leader/templates/leader.toml.j2",
@@ -72,8 +73,7 @@ def target(deb: Path) -> Iterator[Target]:
         shutil.copytree(ROLE, booted.shared / "ansible")
         (booted.shared / "ansible/hosts.yml").write_text(INVENTORY)
         shutil.copy(deb, booted.shared / "leader.deb")
-        booted.write("/etc/systemd/system/redis@.service", SERVER)
-        booted.do("systemctl daemon-reload; systemctl start " + " ".join(f"redis@{port}" for port in PORTS))
+        start_servers(booted)
         yield Target(booted)
 
 
@@ -139,6 +139,40 @@ def test_role_keeps_the_nodes_log_output_unless_its_variable_is_set(target: Targ
     assert value_after_play(leader_log_output=False) is False
 
 
+@pytest.mark.slow
+def test_role_repairs_a_broken_crontab_and_installs_none_unless_all_pass(target: Target) -> None:
+    """The files are checked against the new configuration, which permits their user."""
+    good = "SHELL=/usr/bin/leader-once\n0 3 * * * nobody LEADER_JOB=report true"
+    typo = good.replace("* * *", "* *")
+    target.play()
+    target.machine.write("/etc/cron.d/app", f"{typo}\n")
+    until(lambda: "/etc/cron.d/app" in target.machine.run("leader health").output, "the fault is reported")
+    target.play(leader_crontabs={"app": good}, leader_users=["nobody"])
+    assert target.machine.do("cat /etc/cron.d/app") == good
+
+    before = node_state(target.machine)
+    for crontabs, code in (
+        ({"app": typo}, "crontab-schedule"),
+        ({"app": f"{good} new", "unguarded": "0 3 * * * /srv/job now"}, "crontab-user-missing"),
+        ({"app.cron": good}, "crontab-ignored-name"),
+    ):
+        result = target.run_playbook(leader_crontabs=crontabs, leader_users=["nobody", "daemon"])
+        assert (result.code > 0, code in result.output) == (True, True), result
+        assert node_state(target.machine) == before
+    assert target.machine.do("find /tmp -name cron.d") == ""
+
+
+@pytest.mark.slow
+def test_role_creates_a_single_server_cluster_with_its_lease(target: Target) -> None:
+    """Such a cluster may elect a leader before the lease is replaced. An invalid lease creates nothing."""
+    target.machine.do("ip address add 10.0.0.11/32 dev lo")
+    cluster = {"leader_instances": [], "leader_addresses": ["10.0.0.11"]}
+    assert "soon" in target.run_playbook(**cluster, leader_lease="soon").output
+    assert not target.machine.succeeds(f"test -e {FILE}")
+    target.play(**cluster, leader_lease="4s")
+    assert tomllib.loads(target.machine.do(f"cat {FILE}"))["quorum"]["lease"] == "4s"
+
+
 def play_manual(controller: Machine, options: str = "") -> tuple[str, list[int]]:
     """Run the manual's commands, and return their output and each host's number of changed tasks."""
     _, commands = blocks("sh", "Ansible")
@@ -173,6 +207,7 @@ def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb:
         controller.do(readme_script(f"export HOME=/root; mkdir dist; mv {PACKAGE} dist\n{copy}"))
         # No alert may be sent to the example's server.
         controller.do("sed -i s/ntfy.example.org/127.0.0.1/ /root/cluster/hosts.yml")
+        controller.do("echo '    leader_lease: 8s' >> /root/cluster/hosts.yml")
         for node in nodes:
             node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
 
@@ -183,6 +218,7 @@ def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb:
         assert first.do("cat /etc/leader/password") not in log
 
         assert all(node.succeeds(f"grep -x 'log_output = true' {FILE}") for node in nodes)
+        assert {tomllib.loads(node.do(f"cat {FILE}"))["quorum"]["lease"] for node in nodes} == {"8s"}
 
         before = [node_state(node) for node in nodes]
         assert play_manual(controller)[1] == [0, 0, 0]

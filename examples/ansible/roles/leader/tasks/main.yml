@@ -18,6 +18,12 @@
     deb: /var/cache/leader.deb
     update_cache: true # a new machine has no package lists
     cache_valid_time: 86400
+  register: leader_installation
+
+- name: Check the crontabs
+  ansible.builtin.include_tasks: check_crontabs.yml
+  # A dry run does not install the version that would check them.
+  when: leader_crontabs | length > 0 and not (ansible_check_mode and leader_installation is changed)
 
 - name: Install apprise if an alert command uses it
   ansible.builtin.apt:

@@ -28,18 +28,48 @@
     leader_unreachable: "{{ leader_files.results | rejectattr('stat', 'defined') | map(attribute='item') | list }}"
   when: leader_is_new_cluster
 
-- name: Require the lease that `leader setup` writes
+- name: Require the first generation
   ansible.builtin.assert:
-    that: leader_lease == '5s' and leader_generation | int == 1
-    fail_msg: Create the cluster without leader_lease and leader_generation, then run `leader quorum --lease`.
+    that: leader_generation | int == 1
+    fail_msg: Create the cluster without leader_generation.
     quiet: true
   when: leader_is_new_cluster
+
+- name: Refuse an invalid lease before the cluster exists
+  ansible.builtin.command: leader config show
+  environment:
+    LEADER_CLUSTER: "{{ leader_cluster }}"
+    LEADER_QUORUM: redis://127.0.0.1 # required, but not contacted
+    LEADER_LEASE: "{{ leader_lease }}"
+  changed_when: false
+  when: leader_is_new_cluster and leader_lease != '5s'
 
 - name: Create the cluster
   ansible.builtin.command:
     argv: "{{ ['leader', 'setup', '--cluster', leader_cluster] + leader_addresses }}"
   changed_when: true
   when: leader_is_new_cluster and inventory_hostname == leader_source
+
+# `leader quorum --lease` would need a majority, and would raise the generation. But no other node has joined
+# yet, and a stopped server forgets the old lease. So it is safe to edit the file.
+- name: Replace the lease that `leader setup` has written
+  when: leader_is_new_cluster and inventory_hostname == leader_source and leader_lease != '5s'
+  block:
+    - name: Stop the agent and its server
+      ansible.builtin.systemd_service:
+        name: "{{ item }}"
+        state: stopped
+      loop: [leader, leader-redis]
+
+    - name: Write the lease
+      ansible.builtin.lineinfile:
+        path: /etc/leader/leader.toml
+        regexp: ^lease =
+        line: lease = {{ leader_lease | to_json }}
+
+    - name: Start them again
+      ansible.builtin.command: leader setup
+      changed_when: true
 
 - name: Start the services of a stopped or half-configured node
   ansible.builtin.command: leader setup
