@@ -33,6 +33,7 @@ import time
 from celery import Celery
 
 app = Celery("shop", broker="redis://{ADDRESSES[3]}")
+app.conf.worker_prefetch_multiplier = 1
 
 
 @app.task(name="charge")
@@ -59,9 +60,21 @@ TASK_SECOND = 42
 LONG_JOB = f"touch {SHARED}/began; sleep 130; touch {SHARED}/ended"
 FREQUENT_GUARD = """leader once frequent -- sh -c '"$@"; sleep 70' sh"""
 """Its runs overlap, so the leader is never without one."""
-SEND_TASKS = (
-    f"while [ ! -e {SHARED}/enough ]; do celery --app shop call charge >> {SHARED}/sent; sleep 25; done"
-)
+SEND_TASKS = f"""\
+import os, time
+import redis, shop
+
+while not os.path.exists("{SHARED}/enough"):
+    if redis.Redis().llen("celery") < 2:
+        with open("{SHARED}/sent", "a") as sent:
+            print(shop.charge.delay().id, file=sent)
+    time.sleep(0.1)
+"""
+"""The queue never runs empty.
+
+On an empty queue, the worker has a blocking read open, which Celery abandons at SIGTERM. A task that is sent
+just then is lost, also without `leader`.
+"""
 SILENCE_S = 150
 """A missed or interrupted run is reported within this time."""
 TIMEOUT_S, POLL_S = 240, 0.5
@@ -129,7 +142,8 @@ class CeleryCluster:
         """Keep the worker busy during the block, and check that each task runs once, to its end."""
         broker, begun, finished = self.broker, self.count(BEGUN), self.count(FINISHED)
         broker.write("/srv/shop/shop.py", APPLICATION)
-        broker.do(f"systemd-run --unit sender --working-directory /srv/shop sh -c '{SEND_TASKS}'")
+        broker.write("/srv/shop/send.py", SEND_TASKS)
+        broker.do("systemd-run --unit sender python3 /srv/shop/send.py")
         yield
         (broker.shared / "enough").touch()
         self.wait_for(lambda: not broker.succeeds("systemctl is-active sender"), "the last task is sent")
