@@ -1,0 +1,104 @@
+"""The recipes of the page "Everyday tasks", as typed on a packaged node.
+
+`virtual/test_everyday_tasks.py` has those that need several nodes or hours.
+"""
+
+import pytest
+
+from tests.packaging.bare import readme_script
+from tests.packaging.installed import lead
+from tests.packaging.machine import SHARED, Machine
+from tests.packaging.test_five_minutes import EXAMPLE_SERVER, LOCAL_SERVER, RECEIVER
+from tests.support.pages import blocks
+from tests.support.polling import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.xdist_group("packages-everyday"),
+    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "apprise"),
+    pytest.mark.timeout(500),
+]
+GUARD, RARELY = "SHELL=/usr/bin/leader-once\n", "0 0 29 2 *"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _leader(node: Machine) -> None:
+    node.do("systemctl start cron")
+    lead(node, "[jobs]\nkeep_output = true\nlog_output = true\n")
+
+
+def script_of(section: str) -> str:
+    """Return the commands of a section."""
+    (block,) = blocks("sh", section)
+    return readme_script(block)
+
+
+def write_program(node: Machine, name: str, commands: str) -> None:
+    """Write a job's program."""
+    node.write(f"/srv/{name}", f"#!/bin/sh\n{commands}\n", 0o755)
+
+
+def wait_for_job(node: Machine, job: str) -> None:
+    """Wait until the agent has found the job's line."""
+    until(lambda: job in node.run("leader jobs").output.split(), "the job is listed", 60, poll_s=0.5)
+
+
+def install_crontab(node: Machine, text: str, job: str) -> None:
+    """Install root's crontab, in which the doctor must find no fault."""
+    node.write("/run/crontab", text)
+    assert "Nothing is wrong" in node.do("leader doctor --offline --crontab /run/crontab", "nobody")
+    node.do("crontab /run/crontab")
+    wait_for_job(node, job)
+
+
+def test_new_line_is_deployed_tested_corrected_and_followed(node: Machine) -> None:
+    """A file with a typo is not installed."""
+    deploy, test = script_of("Deploying crontabs"), script_of("Testing a new line")
+    for schedule in ("0 0 29 2", RARELY):
+        node.write(f"{SHARED}/cron.d/app", f"{GUARD}{schedule} root LEADER_JOB=report /srv/report\n")
+        assert node.succeeds(deploy) == node.succeeds("test -e /etc/cron.d/app") == (schedule == RARELY)
+    wait_for_job(node, "report")
+    assert node.run(test).code == 127
+    write_program(node, "report", "echo 42 rows")
+    assert "42 rows" in node.do(test)
+    assert {"rows", "failed", "done"} <= set(node.do(script_of("Following a run")).split())
+
+
+def test_check_of_a_slow_run_fails_only_while_that_is_running(node: Machine) -> None:
+    """The slow job is not stopped."""
+    write_program(node, "backup", "touch /run/began; until [ -e /run/enough ]; do sleep 0.2; done")
+    install_crontab(node, *blocks("crontab", "A warning about a slow run"), "backup-in-time")
+    node.do("systemd-run leader job run backup")
+    until(lambda: node.succeeds("test -e /run/began"), "the backup starts")
+    assert node.run("leader job run backup-in-time").code == 1
+    node.do("touch /run/enough")
+    until(lambda: "done" in node.do("leader jobs backup").split(), "the backup ends")
+    node.do("leader job run backup-in-time")
+
+
+def test_alert_has_the_output_of_the_failed_job(node: Machine) -> None:
+    """The command works in the agent's sandbox, and also for a notification without a job."""
+    node.write("/run/receiver.py", RECEIVER)
+    node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
+    node.wait_for_log("receiver", "listening")
+    node.do(script_of("Output in an alert").replace(EXAMPLE_SERVER, LOCAL_SERVER))
+    node.do("leader config test-alert")
+    assert node.run("leader once accounts -c 'echo no such table; exit 3'").code == 3
+    node.wait_for("leader", lambda: "no such table" in node.log("receiver"), "the alert arrives", 240)
+
+
+def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(node: Machine) -> None:
+    """An `is-leader` line, which cannot be disabled, causes no error."""
+    stop, start = map(readme_script, blocks("sh", "Stopping all jobs for a migration"))
+    jobs = "".join(f"{RARELY} LEADER_JOB={job} true\n" for job in ("busy", "new", "retired"))
+    install_crontab(node, f"{RARELY} leader is-leader && true\n{GUARD}{jobs}", "retired")
+    node.do("leader job disable retired")
+    node.do("systemd-run leader once busy -c 'touch /run/busy; sleep 30; rm /run/busy'")
+    until(lambda: node.succeeds("test -e /run/busy"), "a job runs")
+    call_all = "for job in busy new retired; do leader once $job --gap 1ms -- echo $job; done"
+
+    node.do(stop, within_s=180)
+    assert not node.succeeds("test -e /run/busy")
+    assert node.do(call_all) == ""
+    node.do(start)
+    assert node.do(call_all).split() == ["busy", "new"]

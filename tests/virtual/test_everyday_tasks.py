@@ -1,0 +1,56 @@
+"""The crontabs of the page "Everyday tasks". `packaging/test_everyday_tasks.py` has its shell commands."""
+
+import tomllib
+
+from tests.support.pages import blocks
+from tests.virtual.agent_views import TWO_NODES
+
+
+def crontab_of(section: str) -> str:
+    """Return a section's crontab with a user column, and with each job due every other minute."""
+    (block,) = blocks("crontab", section)
+    guard, *lines = block.splitlines(keepends=True)
+    return guard + "".join(f"*/2 * * * * root {line.split(maxsplit=5)[5]}" for line in lines)
+
+
+def test_flaky_jobs_raise_no_alert(cluster):
+    """One is retried, and the other waits for its next run."""
+    upload, rates = cluster.job("upload"), cluster.job("fetch-rates")
+    upload.exit_code = rates.exit_code = 1
+    cluster.start(crontab_of("A flaky job"), TWO_NODES)
+    cluster.wait_for(lambda: upload.finished and rates.finished, within_s=240)
+    upload.exit_code = rates.exit_code = 0
+    cluster.wait(minutes=1)
+    assert (len(upload.starts), len(rates.starts)) == (2, 1)
+    cluster.wait(minutes=4)
+    assert not cluster.alerts.received
+
+
+def test_second_job_starts_only_after_a_success_of_the_first(cluster):
+    """Both run on one node."""
+    first, second = cluster.job("export"), cluster.job("import")
+    cluster.start(crontab_of("One job after another"), TWO_NODES)
+    cluster.wait_for(lambda: second.finished, within_s=240)
+    first.exit_code = 1
+    cluster.wait(minutes=3)
+    assert first.nodes == second.nodes * 2
+
+
+def test_jobs_of_two_elections_run_on_different_nodes(cluster):
+    """While web2 is away, the other node runs both."""
+    section = "Spreading jobs over nodes"
+    elections = tomllib.loads(*blocks("toml", section))["elections"]
+    swapped = dict(zip(elections, reversed(elections.values()), strict=True))
+    cluster.start("", TWO_NODES)
+    web1, web2 = cluster.leader(), *cluster.followers()
+    for machine, tables in ((web1, swapped), (web2, elections)):
+        for name, table in tables.items():
+            for key, value in table.items():
+                machine.output_of(f"leader config set elections.{name}.{key} {str(value).lower()}")
+    cluster.write_crontab(crontab_of(section))
+    mail, index = cluster.job("mail"), cluster.job("index")
+    cluster.wait(minutes=5)
+    assert (mail.nodes[-1], index.nodes[-1]) == (web1.name, web2.name)
+    web2.output_of("leader pause")
+    cluster.wait(minutes=3)
+    assert mail.nodes[-1] == index.nodes[-1] == web1.name
