@@ -97,6 +97,7 @@ PLAN: tuple[Group, ...] = (
     (Step("previous_failover", "", (), ("--quick",), 6.3, 1.0),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
     (Step("previous_release", "", (), ("--quick",), 0.9, 0.5),),
+    (Step("package", "", (), None, 2.5),),
     (Step("job_cost", "", (), ("--quick",), 0.8, 0.4),),
     (Step("output", "", (), ("--times", "1"), 0.6, 0.3),),
     (Step("commands", "", (), ("--quick",), 0.8, 0.3),),

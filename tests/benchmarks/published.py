@@ -24,6 +24,12 @@ RECOVERY, RESTART, PAUSE = (
     "a 2 s pause of all servers",
 )
 AGAINST_RELEASE = "{}, against the release"
+PACKAGE_SIZE = "size of the package"
+PACKAGED_GUARDS = (
+    "Packaged `is-leader` on the leader",
+    "Packaged `is-leader` on a follower",
+    "Packaged `leader-once`",
+)
 DAEMON_CRASH, SAME_NODE, OTHER_NODE = "crash of a daemon", "same node", "other node"
 
 COMPARISONS = (
@@ -92,6 +98,11 @@ OTHERS = (
             ("hand-over", "hand-over"),
             ("restarted server's return", "return of a server"),
         )
+    ),
+    PublishedRow("Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed")),
+    *(
+        PublishedRow(f"{case}, against a package for one Python", "package", case, ("time", "time ratio"))
+        for case in PACKAGED_GUARDS
     ),
     PublishedRow(
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"

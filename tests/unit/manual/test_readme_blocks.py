@@ -68,6 +68,7 @@ def test_manual_index_links_every_page() -> None:
         (r"each running job (\d+) MB", "one running job", "PSS"),
         (r"the agent needs (\d+) MB", "500 guarded lines, 20 runs each", "RSS"),
         (r"(\d+) MB of\sdisk", "500 guarded lines, 20 runs each", "disk"),
+        (r"package installs about (\d+) MB", "size of the package", "installed"),
     ],
 )
 def test_readme_sizes_are_the_rounded_benchmark_results(text: str, case: str, figure: str) -> None:
