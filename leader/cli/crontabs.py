@@ -30,6 +30,7 @@ from leader.cron.job_lines import cron_root
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.configuration import skipped_configuration_note
 from leader.errors import ConfigurationError, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.options import parse_duration_option
@@ -43,9 +44,6 @@ DURATION_METAVAR = "D"
 """The metavar of all duration options."""
 
 HELP = {"-h", "--help"}
-
-CONFIGURATION_SKIPPED = "configuration-skipped"
-"""The note on what an offline check has left out. It is always shown."""
 
 
 def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
@@ -70,11 +68,7 @@ def check_crontabs_offline(paths: Iterable[str], config_path: str) -> list[Docto
     try:
         config = load_for_crontab_check(config_path or None)
     except ConfigurationError as error:
-        summary = "election names and [jobs] users were not checked, because no configuration could be read"
-        remedy = "run this as root on a node, or give a copy of leader.toml with --config"
-        notes = [
-            DoctorFinding(FindingSeverity.INFO, CONFIGURATION_SKIPPED, summary, error.problems[0], remedy)
-        ]
+        notes = [skipped_configuration_note(error.problems[0])]
     host = replace(_configured_host(config, agent_uid=0), checks_unguarded=True)
     files, elections = [read_file(path, host) for path in paths], config.elections if config else ()
     return [*notes, *check_files(files, elections, host, FindingSeverity.CRITICAL)]

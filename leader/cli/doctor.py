@@ -25,12 +25,7 @@ from leader.base.plurals import format_count
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client
 from leader.cli.crontab_files import find_crontabs
-from leader.cli.crontabs import (
-    CONFIGURATION_SKIPPED,
-    check_crontabs,
-    check_crontabs_offline,
-    check_installed_crontabs,
-)
+from leader.cli.crontabs import check_crontabs, check_crontabs_offline, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_safeguards
@@ -40,7 +35,7 @@ from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
 from leader.cron.job_lines import cron_root
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
-from leader.doctor.configuration import check_values
+from leader.doctor.configuration import CONFIGURATION_SKIPPED, check_values
 from leader.doctor.inventory import check_command_differences, check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
 from leader.doctor.probe_factory import make_probes

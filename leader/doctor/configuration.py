@@ -19,6 +19,8 @@ from leader.problems.programs import DEFAULT_PATH, missing_program_error
 
 NEVER_LEADS = "the health check always fails, so this node cannot lead"
 SEPARATOR = re.compile(r"[,;\s]+")
+CONFIGURATION_SKIPPED = "configuration-skipped"
+"""The note on what an offline check has left out. It is always shown."""
 
 
 def check_values(config: Config) -> list[DoctorFinding]:
@@ -147,3 +149,10 @@ def _set_list_command(key: str, items: Sequence[str]) -> str:
 
 def _finding(code: str, summary: str, impact: str, remedy: str) -> DoctorFinding:
     return DoctorFinding(FindingSeverity.WARNING, code, summary, impact, remedy)
+
+
+def skipped_configuration_note(reason: str) -> DoctorFinding:
+    """Return the note for an offline check of crontabs that had no configuration."""
+    summary = "election names and [jobs] users were not checked, because no configuration could be read"
+    remedy = "run this as root on a node, or give a copy of leader.toml with --config"
+    return DoctorFinding(FindingSeverity.INFO, CONFIGURATION_SKIPPED, summary, reason, remedy)
