@@ -43,7 +43,10 @@ def _find_leader() -> str:
     """Return the full path of `leader`, or "". pipx, uv and `pip --user` install it outside sudo's PATH."""
     directories = (*os.get_exec_path(), str(Path(sys.executable).parent), str(Path(sys.argv[0]).parent))
     program = shutil.which("leader", path=os.pathsep.join(directories))
-    return str(Path(program).absolute()) if program else ""
+    if program is None:
+        return ""
+    # `leader-once` is expected beside it, but only `leader` may have been linked into the PATH.
+    return str(Path(program).absolute() if shutil.which(f"{program}-once") else Path(program).resolve())
 
 
 def _running_cron() -> CronDialect:

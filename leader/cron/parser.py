@@ -141,11 +141,10 @@ class CronHostEnvironment:
     def once_shell(self) -> str:
         """The full path of the `leader-once` executable.
 
-        This is /usr/bin/leader-once, unless the file exists only beside `leader`, or beside its link target.
+        This is /usr/bin/leader-once, unless the file exists only in the directory of `leader`.
         """
-        programs = ("/usr/bin/leader", self.program, os.path.realpath(self.program))
-        paths = [f"{program.rpartition('/')[0]}/{ONCE_SHELL}" for program in programs]
-        return next((path for path in paths if self.has_program(path, "")), paths[0])
+        packaged, sibling = f"/usr/bin/{ONCE_SHELL}", f"{self.program.rpartition('/')[0]}/{ONCE_SHELL}"
+        return sibling if self.has_program(sibling, "") and not self.has_program(packaged, "") else packaged
 
     jobs: JobIndex | None = None
     """The jobs of all crontabs checked so far; None to check each crontab separately."""
