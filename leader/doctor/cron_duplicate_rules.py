@@ -35,8 +35,9 @@ def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             earlier = index.setdefault(key, [])
             if problem := _find_conflict(indexed, earlier, crontab.host.cron):
                 yield replace(problem, remedy=problem.remedy + ("" if edits else RENAME), edits=edits)
-            # Thousands of lines at one time would otherwise all be compared with each other.
-            if not (problem and any(_has_same_effect(indexed, other) for other in earlier)):
+            # A warning does not end the search, so thousands of copies would all be compared with each other.
+            is_warning = problem is not None and problem.severity is WARNING
+            if not (is_warning and any(_has_same_effect(indexed, other) for other in earlier)):
                 earlier.append(indexed)
 
 
