@@ -42,7 +42,7 @@ prepare_python() {
     ln -sfn "/usr/bin/$python" "$PREFIX/interpreter" || return 1
     tag=$("$PREFIX/interpreter" -I -S -c 'import sys; print(sys.implementation.cache_tag)')
     find "$PREFIX/dist-packages" -name '*.pyc' ! -name "*.$tag.pyc" -delete
-    (umask 022 && "$PREFIX/interpreter" -I -S -m compileall -q "$PREFIX/dist-packages")
+    (umask 022 && "$PREFIX/bin/python" -I -m compileall -q "$PREFIX/dist-packages")
 }
 
 # Succeed if the installed programs are those of version 0.5 or older, which name their Python directly.

@@ -40,6 +40,8 @@ def copy_python(node: Machine, version: str) -> str:
         skip_for(".ci/pythons")
     for part in ("bin", "lib"):
         shutil.copytree(source / part, node.shared / source.name / part, symlinks=True)
+    # A distribution's Python has its standard library there.
+    node.do(f"ln -s {SHARED}/{source.name}/lib/{source.name} /usr/lib/")
     return f"{SHARED}/{source.name}/bin/{source.name}"
 
 
