@@ -265,7 +265,7 @@ def test_restart_of_cron_redis_and_the_worker_keeps_the_term_and_the_task(cluste
             wait_until_healthy(cluster)
             run_needrestart(node)
         wait_until_healthy(cluster)
-    assert term(leader) == before
+    assert term(leader) == before, leader.log("leader")
     assert list(map(worker_events, cluster)) == [["started", "stopping", "finished", "started"], [], []]
     assert list(map(outdated_units, cluster)) == [set(), set(), set()]
 
