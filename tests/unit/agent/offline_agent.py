@@ -1,10 +1,12 @@
 """A real agent that has not started, and so contacts no Redis server."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
+from leader.agent import feature_wiring
 from leader.agent.agent import Agent
 from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
@@ -13,6 +15,7 @@ from leader.config.load import from_document
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import encode
 from leader.redis_client.factory import make_instances
+from leader.run_log.database import LogDatabase
 from tests.unit.membership.test_registry import ENTRY
 
 
@@ -22,12 +25,19 @@ def offline_agent(directory: Path, lease: str = "5m", **sections: dict) -> Itera
     quorum = {"instances": [f"unix://{directory}/redis.sock"], "lease": lease}
     config = from_document({"cluster": "prod", "quorum": quorum, **sections}, "leader.toml", node="a")
     directories = AgentDirectories(directory, directory)
-    agent = make_agent(config, directories, directory / "socket", make_instances(config))
-    try:
-        yield agent
-    finally:
-        agent.features.close()
-        agent.driver.close()
+    with ExitStack() as stack:
+        # An agent leaves its databases open until its process exits, but this process goes on.
+        stack.enter_context(
+            patch.object(
+                feature_wiring, "LogDatabase", lambda *args: stack.enter_context(closing(LogDatabase(*args)))
+            )
+        )
+        agent = make_agent(config, directories, directory / "socket", make_instances(config))
+        try:
+            yield agent
+        finally:
+            agent.features.close()
+            agent.driver.close()
 
 
 def register_node_b(agent: Agent, age_ms: int = 0, **fields: object) -> None:
