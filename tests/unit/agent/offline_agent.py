@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import patch
+
+import pytest
 
 from leader.agent import feature_wiring
 from leader.agent.agent import Agent
@@ -25,12 +26,10 @@ def offline_agent(directory: Path, lease: str = "5m", **sections: dict) -> Itera
     quorum = {"instances": [f"unix://{directory}/redis.sock"], "lease": lease}
     config = from_document({"cluster": "prod", "quorum": quorum, **sections}, "leader.toml", node="a")
     directories = AgentDirectories(directory, directory)
-    with ExitStack() as stack:
+    with ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
         # An agent leaves its databases open until its process exits, but this process goes on.
-        stack.enter_context(
-            patch.object(
-                feature_wiring, "LogDatabase", lambda *args: stack.enter_context(closing(LogDatabase(*args)))
-            )
+        patch.setattr(
+            feature_wiring, "LogDatabase", lambda *args: stack.enter_context(closing(LogDatabase(*args)))
         )
         agent = make_agent(config, directories, directory / "socket", make_instances(config))
         try:
