@@ -31,7 +31,8 @@ mkfifo -m 666 /run/started
 mkdir /mnt/lib /mnt/lib-work
 mount -t overlay -o lowerdir=/usr/lib,upperdir=/mnt/lib,workdir=/mnt/lib-work overlay /usr/lib &&
     install -D /dev/null /usr/lib/leader/lib/$(readlink /usr/bin/python3)/site-packages/leader.pth &&
-    mkdir -p /usr/lib/leader/dist-packages
+    mkdir -p /usr/lib/leader/dist-packages /usr/lib/leader/bin &&
+    ln -sf ../interpreter /usr/lib/leader/bin/python
 """
 
 
