@@ -53,7 +53,7 @@ def test_first_verdict_after_a_reload_has_the_majority_the_leader_and_no_advice(
         assert [entry.name for entry in verdict.view.nodes] == TWO_NODES
 
 
-def test_doctor_begins_with_a_warning_as_soon_as_cron_has_stopped(cluster):
+def test_doctor_begins_with_its_own_faults_as_soon_as_cron_has_stopped(cluster):
     """It sees the stop before the agent reports a problem."""
     cluster.start("0 3 * * * root leader once pay -- pay\n", ONE_NODE)
     node = cluster.leader()
@@ -62,8 +62,9 @@ def test_doctor_begins_with_a_warning_as_soon_as_cron_has_stopped(cluster):
     assert doctor.result == 1
     for text in (doctor.output, node.run("sh -c 'TERM=dumb COLUMNS=300 leader doctor'").output):
         assert "WARNING node-cron-not-ready" in text
+        assert "CRITICAL crontab-no-cron" in text
         assert "no problems" not in text
-    assert doctor.output.startswith("WARNING: ")
+    assert doctor.output.startswith("CRITICAL: the doctor found 2 faults")
 
 
 def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):
