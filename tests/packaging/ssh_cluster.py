@@ -18,6 +18,8 @@ from tests.support.polling import until
 CRON_LINE = "* * * * * root {guard} sh -c 'date +\\%s >> {runs}' 2>> /var/log/job.log\n"
 RUN_TIMEOUT_S = 100
 """The first checked minute may begin 65 s after cron has started."""
+CRON_RESTART_SECONDS = range(20, 45)
+"""A restart of cron near the start of a minute can lose a run, and rightly raises an alert."""
 TYPING_TIMEOUT_S = 660
 """A drain can take ten minutes."""
 SSHD_CONFIG = """\
@@ -102,6 +104,7 @@ def minutely_job(
 ) -> Iterator[list[int]]:
     """Run a job from every machine's cron, and check that each minute has one run. Yield those minutes."""
     runs = f"{SHARED}/{name}.runs"
+    until(lambda: wall_ms() // 1000 % 60 in CRON_RESTART_SECONDS, "no run is due", RUN_TIMEOUT_S)
     for machine in machines:
         machine.write(f"/etc/cron.d/{name}", CRON_LINE.format(guard=guard, runs=runs))
         machine.do("systemctl restart cron")
