@@ -75,7 +75,7 @@ COMPARISONS = (
 OTHERS = (
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
     PublishedRow(
-        "Time of `leader-once`, against version 0.4.0",
+        "Time of `leader-once`, against version 0.5.0",
         "previous-release",
         "`leader-once`, first run of a job, against the release",
         ("time ratio",),
@@ -88,7 +88,7 @@ OTHERS = (
     ),
     *(
         PublishedRow(
-            f"Time of a {label}, against version 0.4.0",
+            f"Time of a {label}, against version 0.5.0",
             "previous-failover",
             AGAINST_RELEASE.format(case),
             ("time", "time ratio"),
@@ -192,6 +192,6 @@ OTHERS = (
         "50 x 200: nodes and the page on the agent's loop",
     ),
     PublishedRow("`leader config check`", "commands", "leader config check", MEDIAN),
-    PublishedRow("`leader job enable`, the slowest command", "commands", "leader job enable job0", MEDIAN),
+    PublishedRow("`leader job enable`", "commands", "leader job enable job0", MEDIAN),
     PublishedRow("Load balancer probes (`GET /leader`) on a follower", "probes", "standby GET"),
 )
