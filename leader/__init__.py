@@ -5,7 +5,7 @@ imports this package and must start quickly. See `leader/CONTRIBUTING.md` for a 
 `leader/DESIGN.md` for the safety rules.
 """
 
-__version__ = "0.6.0"  # packaging/version.py appends the commit time in builds
+__version__ = "0.7.0"  # packaging/version.py appends the commit time in builds
 
 __all__ = [
     "AgentUnreachable",

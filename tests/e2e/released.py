@@ -21,6 +21,7 @@ VERSIONS = {
     "d89e9ed2": "0.3.0",
     "4214a6f6": "0.4.0",
     "8675ac3c": "0.5.0",
+    "e3180216": "0.6.0",
 }
 """The version number of each released commit, oldest first."""
 RELEASES = tuple(VERSIONS)
@@ -34,6 +35,8 @@ RELEASES_WITH_MUTES = RELEASES[RELEASES.index("4214a6f6") :]
 """The releases that have mutes, owed lines, dated `is-leader` lines, command digests and `alerts-v3`."""
 RELEASES_WITH_SERVICES = RELEASES[RELEASES.index("8675ac3c") :]
 """The releases that have services, known candidates, cron's table file and `alerts-v4`."""
+RELEASES_WITH_RUN_LOG = RELEASES[RELEASES.index("e3180216") :]
+"""The releases that have the run log, messages between agents, and declared kinds of alerts."""
 
 
 @dataclass(frozen=True, slots=True)

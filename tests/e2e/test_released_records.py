@@ -12,6 +12,7 @@ from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
+    RELEASES_WITH_RUN_LOG,
     RELEASES_WITH_SERVICES,
     Release,
     install_release,
@@ -238,6 +239,7 @@ def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Rel
     later = ("features", "safeguards") if commit in RELEASES_WITH_CATCH_UP else ()
     later += ("annotations",) if commit in RELEASES_WITH_MUTES else ()
     later += ("services",) if commit in RELEASES_WITH_SERVICES else ()
+    later += ("runs",) if commit in RELEASES_WITH_RUN_LOG else ()
     for name in ("job-status", "inventory", "problems", "uncertain-runs", *later):
         release.check_schema(request(node, f"/v1/{name}")[1], name)
     release.check_schema(request(node, "/v1/job-status/backup")[1], "job-status")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import RELEASES, RELEASES_WITH_SETUP, install_release
+from tests.e2e.released import RELEASES_WITH_SETUP, install_release
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.shell import Shell, network, shells
@@ -170,7 +170,7 @@ def logs_output(node: Shell) -> bool:
 
 def test_repeated_setup_after_an_upgrade_does_not_turn_logging_on(nodes: list[Shell], tmp_path: Path) -> None:
     """Nor does a new machine that joins the upgraded node."""
-    (released,) = install_release(tmp_path, RELEASES[-1]).command
+    (released,) = install_release(tmp_path, "8675ac3c").command
     first, second = nodes
     assert first.run(f"{released} setup {UNUSED_ADDRESS}").code == 0
     for arguments in (ADDRESS, ADDRESS, "", "--rotate-secrets"):

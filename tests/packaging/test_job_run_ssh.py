@@ -178,7 +178,6 @@ def test_job_runs_on_a_leader_of_the_previous_release(
     leader: Machine, follower: Machine, deb: Path, tmp_path: Path
 ) -> None:
     """The remote command has only released options."""
-    leader.do("leader config unset jobs.log_output")
     install(leader, build_released_package(RELEASES[-1], deb, tmp_path))
     try:
         wait_for_leader(leader, VERSIONS[RELEASES[-1]])

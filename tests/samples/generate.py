@@ -1,9 +1,9 @@
-"""Record the stored formats of a release by running its own programs. Needs root and takes 15 minutes.
+"""Record the stored formats of a release by running its own programs. Needs root and takes 20 minutes.
 
     python -m tests.samples.generate COMMIT
 
 First add the commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
-scenario here, in `outage.py` or in `deploy.py`, and the assertions in tests/unit/test_stored_formats*.py and
+scenario here or in a file beside this one, and the assertions in tests/unit/test_stored_formats*.py and
 tests/integration/test_stored_samples.py.
 """
 
@@ -20,15 +20,17 @@ from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
+    RELEASES_WITH_RUN_LOG,
     RELEASES_WITH_SERVICES,
     RELEASES_WITH_SETUP,
     Release,
     install_release,
 )
 from tests.samples.deploy import record_deploy
+from tests.samples.maintenance import record_maintenance
 from tests.samples.outage import record_outage
 from tests.samples.recording import read_consistent_files, read_cron_files, read_responses, record_file, run
-from tests.samples.stored import DEPLOY, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
+from tests.samples.stored import DEPLOY, MAINTENANCE, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
 from tests.support.agents import Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.inventories import CrontabTree, inventory_of
@@ -105,6 +107,8 @@ def main() -> None:
             files |= {f"{OUTAGE}/{name}": text for name, text in outage.items()}
         if commit in RELEASES_WITH_SERVICES:
             files |= {f"{DEPLOY}/{name}": text for name, text in record_deploy(release).items()}
+        if commit in RELEASES_WITH_RUN_LOG:
+            files |= {f"{MAINTENANCE}/{name}": text for name, text in record_maintenance(release).items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -149,7 +149,7 @@ def miss_runs(cluster: CronCluster, minute: int) -> None:
 def fail_service(a: CronNode, b: CronNode) -> dict[str, str]:
     """Leave a failing service on a, and its alert. Return the file of the operator's choice of that node."""
     a.begin("run", "--service", "worker", "--", "false")
-    wait_for_records(a, "alerts-v4/", '"kind":"service-down"')
+    wait_for_records(a, '"kind":"service-down"')
     run(a, 0, "step-down", "--force", "--to", "b")
     until(b.leads, "b leads")
     run(b, 0, "step-down", "--force", "--to", "a")

@@ -12,6 +12,8 @@ Each release has a directory that is named after its commit. Never edit or regen
     deploy/      from version 0.5 on, node b of a third cluster: the same files as for node a above, and
                  `service-locks.json` with the bytes that its service has locked, by directory
     run-log/     from version 0.6 on, the SQLite files of node a, as SQL
+    maintenance/ from version 0.6 on, a fourth cluster: the files of node a as above, `peer-messages.json`
+                 with the messages between a and b, and `output.json` with what b printed for each job
 
 `run-log-1/` has version 1 of those files with every kind of row, and in `commands.json` what was printed.
 """
@@ -21,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 SAMPLES = Path(__file__).parent
-OUTAGE, DEPLOY = "outage", "deploy"
+OUTAGE, DEPLOY, MAINTENANCE = "outage", "deploy", "maintenance"
 BOOT_ID = "00000000-0000-0000-0000-000000000000"
 """Replaces the boot id of the machine that generated the samples."""
 PASSWORD = "sample-password"

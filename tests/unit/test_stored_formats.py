@@ -18,6 +18,7 @@ from leader.alerts.records import (
     ALERT_SCHEMA,
     ALERT_SCHEMAS,
     BASELINE_SCHEMA,
+    CURRENT_ALERT_SCHEMA,
     DELIVERY_FAILURE_SCHEMA,
     NODE_ALERT_SCHEMA,
     SCAN_HISTORY_SCHEMA,
@@ -65,6 +66,7 @@ from leader.setup.tokens import decode_token
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
     RELEASES_WITH_RECORDS,
+    RELEASES_WITH_RUN_LOG,
     RELEASES_WITH_SERVICES,
     RELEASES_WITH_SETUP,
     VERSIONS,
@@ -72,6 +74,7 @@ from tests.e2e.released import (
 from tests.samples.stored import (
     BOOT_ID,
     DEPLOY,
+    MAINTENANCE,
     OUTAGE,
     PASSWORD,
     SAMPLES,
@@ -102,17 +105,24 @@ SCHEMAS_0_3 = (
     STOP_REQUEST_SCHEMA,
 )
 SCHEMAS_0_4 = (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA)
+SCHEMAS_0_5 = (*SCHEMAS_0_4, KNOWN_CANDIDATES_SCHEMA, V4_ALERT_SCHEMA)
 SCHEMAS = {
     "0.2.0": FIRST_SCHEMAS,
     "0.3.0": SCHEMAS_0_3,
     "0.4.0": SCHEMAS_0_4,
-    "0.5.0": (*SCHEMAS_0_4, KNOWN_CANDIDATES_SCHEMA, V4_ALERT_SCHEMA),
+    "0.5.0": SCHEMAS_0_5,
+    "0.6.0": (*SCHEMAS_0_5, CURRENT_ALERT_SCHEMA),
 }
 """The tables of shared records in each version."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
 """A node publishes these with its cron status, but no version reads them from a node entry."""
 OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
-CLUSTERS = [*RELEASES_WITH_RECORDS, *OUTAGES, *(f"{commit}/{DEPLOY}" for commit in RELEASES_WITH_SERVICES)]
+CLUSTERS = [
+    *RELEASES_WITH_RECORDS,
+    *OUTAGES,
+    *(f"{commit}/{DEPLOY}" for commit in RELEASES_WITH_SERVICES),
+    *(f"{commit}/{MAINTENANCE}" for commit in RELEASES_WITH_RUN_LOG),
+]
 
 
 @pytest.fixture(params=RELEASES_WITH_RECORDS)
@@ -490,7 +500,7 @@ def test_join_token_decodes_to_the_setup_files(release: str) -> None:
 
 @pytest.mark.parametrize("release", RELEASES_WITH_SETUP)
 def test_setup_files_load_as_a_configuration(release: str) -> None:
-    """`leader setup` enables `keep_output` from version 0.2 on."""
+    """`leader setup` enables `keep_output` from version 0.2 on, and `log_output` from 0.6 on."""
     files = decode_token((SAMPLES / release / "setup/token").read_text())
     with staged_config(files) as config:
         quorum = config.quorum
@@ -499,7 +509,7 @@ def test_setup_files_load_as_a_configuration(release: str) -> None:
         assert Path(quorum.password_file).read_text() == PASSWORD
         assert Path(quorum.tls.pinned_file).read_text() == files["server.pem"]
         assert config.jobs.keep_output == (release in RELEASES_WITH_RECORDS)
-        assert not config.jobs.log_output
+        assert config.jobs.log_output == (release in RELEASES_WITH_RUN_LOG)
 
 
 @pytest.mark.parametrize("sample", CLUSTERS)

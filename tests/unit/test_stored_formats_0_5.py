@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.alerts.records import V4_ALERT_SCHEMA
+from leader.alerts.records import CURRENT_ALERT_SCHEMA, V4_ALERT_SCHEMA
 from leader.alerts.tables import alert_key
 from leader.inventory.cron_table_file import open_cron_table_file
 from leader.inventory.crontab_versions import CrontabVersions
@@ -25,7 +25,7 @@ from leader.model.inventory import SHELL_OVERRIDDEN
 from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA, RECORD_KEY
 from leader.service_failover.monitor import PIN_FILE_NAME, _decode_pins
 from leader.service_failover.registry import LocalServiceRegistry
-from tests.e2e.released import RELEASES_WITH_SERVICES
+from tests.e2e.released import RELEASES_WITH_RUN_LOG, RELEASES_WITH_SERVICES
 from tests.samples.deploy import OLD_CRONTAB
 from tests.samples.stored import BOOT_ID, DEPLOY, OUTAGE, SAMPLES, read_json
 from tests.support.inventories import CrontabTree
@@ -106,12 +106,15 @@ def test_inventory_keeps_unloaded_ignored_and_unguarded_lines_apart(deploy: str)
     assert (SHELL_OVERRIDDEN, 2) in [(finding.code, finding.number) for finding in inventory.findings]
 
 
-def test_service_reports_in_node_entries_decode_to_expected_values(deploy: str, outage: str) -> None:
+def test_service_reports_in_node_entries_decode_to_expected_values(
+    commit: str, deploy: str, outage: str
+) -> None:
     """Between them, they give each field a value other than its default."""
     a, b = (read_node_entry(deploy, node) for node in "ab")
     (failing,), (running,), (blocked,) = a.services, b.services, read_node_entry(outage, "a").services
     assert (failing.election, failing.name) == ("default", "worker")
-    assert (failing.state, failing.exit_code, failing.is_down) == ("failing", 3, True)
+    assert (failing.state, failing.exit_code, failing.is_healthy) == ("failing", 3, False)
+    assert failing.is_down == (commit not in RELEASES_WITH_RUN_LOG)  # later versions forgive the failure
     assert failing.failed_ms > a.started_ms
     assert (running.state, running.is_stable, running.is_down) == ("running", True, False)
     assert (blocked.state, blocked.blocker) == ("failing", "no-successor")
@@ -152,14 +155,15 @@ def test_each_lock_of_a_released_service_blocks_a_second_copy(deploy: str, tmp_p
     lock.release()
 
 
-def test_fourth_alert_table_keeps_its_keys_and_kinds(outage: str, deploy: str) -> None:
+def test_service_alerts_keep_their_table_keys_and_kinds(commit: str, outage: str, deploy: str) -> None:
     """A changed key would repeat the alert after an upgrade."""
+    schema = CURRENT_ALERT_SCHEMA if commit in RELEASES_WITH_RUN_LOG else V4_ALERT_SCHEMA
     by_kind = {}
     for sample in (outage, deploy):
-        alerts = read_table(sample, V4_ALERT_SCHEMA)
+        alerts = read_table(sample, schema)
         assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
         by_kind |= {alert.problem.kind: alert for alert in alerts.values()}
-    assert {alert.problem.properties.table for alert in by_kind.values()} == {"alerts-v4"}
+    assert {alert.problem.properties.table for alert in by_kind.values()} == {schema.name}
     down, moved = by_kind["service-down"], by_kind["service-moved"]
     assert (down.problem.subject, down.problem.node, down.resolution) == ("worker", "a", None)
     assert (moved.problem.subject, moved.problem.node, moved.is_closed) == ("worker", "b", True)

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1798731157570,1798731217572);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1798731166861,'db-statistics:default','2ee359df84fbf5fb07d2aeedd0a617d4','done','a',1798731166349,96,0,45000,1,'',1798731167110,0,1);
+INSERT INTO "runs" VALUES(1798731167373,'tolerated:default','11e460acb71e83596a0b1f1673a8327a','failed','a',1798731166349,82,3,45000,1,'',1798731167539,1,1);
+INSERT INTO "runs" VALUES(1798731167796,'retried:default','033d01621009cad2f2ce549ae963cdb5','failed','a',1798731166349,162,4,45000,2,'',1798731168042,1,1);
+INSERT INTO "runs" VALUES(1798731168306,'paged:default','f07174caf7f89287f642c5b6b8df97d9','done','a',1798731166349,80,0,45000,1,'',1798731168557,0,1);
+INSERT INTO "runs" VALUES(1798731168726,'redirected:default','bdf5bbf8113b3b1898193d34176768e5','done','a',1798731166349,93,0,45000,1,'',1798731168962,0,1);
+INSERT INTO "runs" VALUES(1798731169161,'terminal:default','95d1cf0a4097af21bd2ae18f7c0c1840','done','a',1798731166349,68,0,45000,1,'',1798731169410,0,1);
+INSERT INTO "runs" VALUES(1798731169628,'cancelled:default','leader.manual-6532abb168fce161100504d49974ee83','stopped','a',1798731166349,1092,130,0,1,'ctrl-c',1798731170904,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('db-statistics:default',0,1,0);
+INSERT INTO "shares" VALUES('paged:default',0,1,0);
+INSERT INTO "shares" VALUES('redirected:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('terminal:default',0,1,0);
+INSERT INTO "shares" VALUES('tolerated:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

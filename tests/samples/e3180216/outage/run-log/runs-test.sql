@@ -1,0 +1,35 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1798730425452,1798731943298);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1798730506849,'obsolete:default','2b4d1d2c12e23bf5b0bf6138b7124305','done','a',1798730255630,100,0,45000,1,'',1798730507133,0,1);
+INSERT INTO "runs" VALUES(1798730508958,'retried:default','ebc850c3276e3ee6e4731132000ff665','done','a',1798730255630,212,0,45000,3,'',1798730509437,0,1);
+INSERT INTO "runs" VALUES(1798730511219,'retried:default','ce04d49953c4d6ed1641c696c189fb6e','failed','a',1798730255630,97,3,1,1,'',1798730511497,1,1);
+INSERT INTO "runs" VALUES(1798730513338,'limited:default','74e91df492bf0ffa56dcbb0fe3707bec','stopped','a',1798730255630,1019,75,45000,1,'time-limit',1798730514612,1,1);
+INSERT INTO "runs" VALUES(1798730515713,'forced:default','leader.manual-0b2cb41b5c3564222a2c4a554d4822dc','done','a',1798730255630,48,0,0,1,'',1798730515783,0,1);
+INSERT INTO "runs" VALUES(1798730518338,'stopped:default','5c6b42a309e9c04f66838027670d2760','stopped','a',1798730255630,3243,75,45000,1,'stop-request',1798730521669,1,1);
+INSERT INTO "runs" VALUES(1798731000000,'backup:default','leader.late-308-1a382afbcca53205946aba22255b237d','done','a',1798730255630,43,0,45000,1,'',1798731823278,0,1);
+INSERT INTO "runs" VALUES(1798731600000,'report:default','due-1798731600000','missed','a',0,0,0,45000,1,'',1798731902286,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('backup:default',0,1,0);
+INSERT INTO "shares" VALUES('forced:default',0,1,0);
+INSERT INTO "shares" VALUES('limited:default',1,1,0);
+INSERT INTO "shares" VALUES('obsolete:default',0,1,0);
+INSERT INTO "shares" VALUES('report:default',1,1,0);
+INSERT INTO "shares" VALUES('retried:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('stopped:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
