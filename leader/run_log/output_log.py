@@ -105,8 +105,12 @@ class OutputLog:
 
     def on_claim(self, key: OutputKey, uid: int) -> bool:
         """Make a user the owner of a new run, and return whether its output is logged."""
-        if not self._settings.is_output_logged or len(self._claims) >= MAX_JOBS:
+        if not self._settings.is_output_logged:
             return False
+        # The queue fills up while the file cannot be written. Refusing the new run would end logging for
+        # good, because only a logged run causes the next attempt to write.
+        if len(self._claims) >= MAX_JOBS:
+            del self._claims[next(iter(self._claims))]
         self._claims.setdefault(key, OutputClaim(key, user_name(uid), clock.wall_ms()))
         self._has_pending.set()
         return True

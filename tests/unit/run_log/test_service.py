@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.durations import DAY_MS
 from leader.model.job_history import JobHistoryEntry
 from leader.model.run_details import RunDetails
@@ -164,3 +165,17 @@ async def test_missing_output_has_a_reason(tmp_path, monkeypatch):
         monkeypatch.setattr(database, "MIN_FREE_MIB", 0)
         monkeypatch.setattr(retention, "MAX_FILE_BYTES", 1)
         assert "trimmed on a" in (await b.service.read_output("a", early)).reason
+
+
+async def test_logging_resumes_after_many_runs_on_a_low_disk(tmp_path, monkeypatch):
+    """More runs have started than the queue of unwritten claims holds."""
+    async with log_nodes(tmp_path, names="a") as (node,):
+        monkeypatch.setattr(database, "MIN_FREE_MIB", 2**40)
+        for number in range(MAX_JOBS + 10):
+            node.outputs.on_claim(KEY._replace(id=f"early{number}"), 0)
+        assert "MiB free" in (await node.service.read_output("a", request())).reason
+        monkeypatch.setattr(database, "MIN_FREE_MIB", 0)
+        assert node.outputs.on_claim(KEY, 0)
+        assert await node.outputs.store(KEY, "root", OutputChunk(1, 0, b"abc", "run"))
+        assert (await node.outputs.read(request())).data == "YWJj"
+        assert (await node.outputs.read(request(id="early0"))).state == "absent"
