@@ -1,7 +1,7 @@
 """Read-only requests between agents, through each node's own Pub/Sub channel on one Redis server.
 
-The messages share a link with the heartbeats. So each is small, a node has one request and one reply in
-flight, and after each it pauses for as long as that took. Whoever can publish can forge any of them.
+The messages share a link with the heartbeats. So each is small, a node sends one request and one reply at a
+time, and after each it pauses for as long as that took. Whoever can publish can forge any of them.
 
 A message is a compressed JSON object in base64: `{"id", "from", "request"}` or `{"id", "reply"}`.
 """
@@ -11,9 +11,10 @@ import json
 import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from secrets import token_hex
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
 from leader.base import clock
 from leader.base.durations import SECOND_NS
@@ -33,6 +34,8 @@ MAX_MESSAGE_CHARS, MAX_JSON_BYTES = 8192, 65_536
 MAX_ERROR_CHARS = 300
 MAX_QUEUED_REQUESTS = 64
 REPLY_TIMEOUT_S = 2.5
+MAX_TURN_S = 0.25
+"""How long a request waits for its reply before requests to other nodes may follow."""
 
 
 class _PeerRequest(NamedTuple):
@@ -52,6 +55,9 @@ class PeerChannel:
         self._requests = asyncio.Queue[_PeerRequest](MAX_QUEUED_REQUESTS)
         self._awaited_replies: dict[str, asyncio.Future[Content]] = {}
         self._turn = asyncio.Lock()
+        self._node_turns = WeakValueDictionary[str, asyncio.Lock]()
+        self._silent_nodes: set[str] = set()
+        """The nodes that have not replied to their last request."""
         self._next_request_ns = 0
         self._last_working_server = ""
 
@@ -89,19 +95,39 @@ class PeerChannel:
     async def _request_through(
         self, server: RedisServerClient, node: str, content: Content
     ) -> Content | None:
-        async with self._turn:
+        request_id = token_hex(8)
+        async with self._node_turns.setdefault(node, asyncio.Lock()):
+            reply = self._awaited_replies[request_id] = asyncio.get_running_loop().create_future()
+            message = {"id": request_id, "from": self._node, "request": content}
+            try:
+                return await self._exchange(server, node, message, reply)
+            except (RedisRequestError, TimeoutError):
+                return None
+            finally:
+                del self._awaited_replies[request_id]
+
+    async def _exchange(
+        self, server: RedisServerClient, node: str, message: Content, reply: asyncio.Future[Content]
+    ) -> Content | None:
+        """Send a request when it has its turn, and wait for the reply. Return None if nobody listens.
+
+        Requests take turns, so that only one page is on the link. But a dead machine stays subscribed for
+        minutes, and if each request to it kept the turn until its timeout, all other readers would wait too.
+        So a late reply gives up the turn, and its node is asked out of turn until it replies again.
+        """
+        async with nullcontext() if node in self._silent_nodes else self._turn:
             await asyncio.sleep((self._next_request_ns - clock.now_ns()) / SECOND_NS)
-            request_id, sent_ns = token_hex(8), clock.now_ns()
-            self._awaited_replies = {request_id: asyncio.get_running_loop().create_future()}
-            with suppress(RedisRequestError, TimeoutError):
-                async with asyncio.timeout(REPLY_TIMEOUT_S):
-                    if await _publish(
-                        server, node, {"id": request_id, "from": self._node, "request": content}
-                    ):
-                        reply = await self._awaited_replies[request_id]
-                        self._next_request_ns = clock.now_ns() + _pause_ns(sent_ns)
-                        return reply
-        return None
+            sent_ns, deadline = clock.now_ns(), asyncio.get_running_loop().time() + REPLY_TIMEOUT_S
+            async with asyncio.timeout_at(deadline):
+                if not await _publish(server, node, message):
+                    return None
+                self._silent_nodes.add(node)
+                await asyncio.wait([reply], timeout=MAX_TURN_S)
+        async with asyncio.timeout_at(deadline):
+            content = await reply
+        self._silent_nodes.discard(node)
+        self._next_request_ns = clock.now_ns() + _pause_ns(sent_ns)
+        return content
 
     async def serve(self, respond: Callable[[Content], Awaitable[Content]]) -> None:
         """Reply to requests until cancelled. `respond` raises ValueError for an invalid one."""

@@ -179,3 +179,28 @@ async def test_logging_resumes_after_many_runs_on_a_low_disk(tmp_path, monkeypat
         assert await node.outputs.store(KEY, "root", OutputChunk(1, 0, b"abc", "run"))
         assert (await node.outputs.read(request())).data == "YWJj"
         assert (await node.outputs.read(request(id="early0"))).state == "absent"
+
+
+async def test_reads_do_not_wait_for_a_dead_node(tmp_path, monkeypatch):
+    """That node is still subscribed. Once it has been silent, a request to it takes no turn at all."""
+    monkeypatch.setattr("leader.run_log.service.FETCH_TIMEOUT_S", 30)
+    server = FakePubSubServer()
+    async with log_nodes(tmp_path, server) as (_, b):
+        server.channels["dead"] = peers.PeerChannel("dead", list)
+        for max_turn_s in (peers.MAX_TURN_S, 60):
+            monkeypatch.setattr(peers, "MAX_TURN_S", max_turn_s)
+            unanswered = asyncio.create_task(b.service.read_output("dead", request()))
+            await asyncio.sleep(0)
+            assert (await b.service.read_output("a", request())).state == "absent"
+            assert not unanswered.done()
+            unanswered.cancel()
+            await asyncio.wait([unanswered])
+
+
+async def test_requests_to_live_nodes_take_turns(tmp_path, monkeypatch):
+    """Several pages at once would delay the heartbeats on a slow link."""
+    monkeypatch.setattr(peers, "MAX_TURN_S", 60)
+    server = FakePubSubServer()
+    async with log_nodes(tmp_path, server, names="abc") as (*_, c):
+        await asyncio.gather(*(c.service.read_output(node, request()) for node in "abab"))
+    assert ["reply" in peers.decode_message(text) for text in server.messages] == [False, True] * 4
