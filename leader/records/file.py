@@ -1,7 +1,7 @@
 """The shared records in the state directory: one `path stamp JSON` per line, where the last line wins.
 
 Changes are appended on a thread, so a hung disk blocks nothing. The file is rewritten when most of it is
-outdated, and after any failure. Only the agent's user may read it, because it can hold the output of jobs.
+outdated, after any failure, and on request. Only the agent's user may read it, since it can hold job output.
 
 Records that change while the file is loading are appended after a `SECTION_START` line. They were written
 without knowledge of the earlier lines, so a reader merges the sections instead of keeping only the last line.
@@ -56,6 +56,7 @@ class ReplicatedRecordDiskCopy:
         self._loaded_at = clock.now_ns()
         self._is_loading = True
         self._has_new_section = self._is_truncated = False
+        self._requested_purges = self._completed_purges = 0
 
     @property
     def problem(self) -> FaultText:
@@ -80,7 +81,7 @@ class ReplicatedRecordDiskCopy:
             yield None
         yield from section.values()
         self._is_loading, self._loaded_at = False, clock.now_ns()
-        if self._damage or self._has_new_section or self._is_truncated:
+        if self._damage or self._has_new_section or self._is_truncated or not self.is_purged:
             self._changed.set()
 
     def _read_chunks(self) -> Iterator[list[SharedRecord]]:
@@ -131,6 +132,16 @@ class ReplicatedRecordDiskCopy:
         self._attempted.clear()
         self._changed.set()
 
+    def purge(self) -> None:
+        """Queue a rewrite, which drops the earlier versions of all records."""
+        self._requested_purges += 1
+        self._changed.set()
+
+    @property
+    def is_purged(self) -> bool:
+        """Whether the file has been rewritten from a snapshot that was taken after the last `purge`."""
+        return self._completed_purges == self._requested_purges
+
     async def flush(self) -> None:
         """Save the queued records now, and wait until the write has succeeded or failed."""
         if not self._attempted.is_set():
@@ -163,12 +174,13 @@ class ReplicatedRecordDiskCopy:
             await run_in_thread(partial(self._append, [SECTION_START, *records]))
             return
         self._spare_bytes -= sum(map(len, _lines(records)))
-        if self._spare_bytes > 0:
+        if self._spare_bytes > 0 and self.is_purged:
             with contextlib.suppress(FileNotFoundError):
                 await run_in_thread(partial(self._append, records))
                 return
-        records = list(self._snapshot())
+        records, purges = list(self._snapshot()), self._requested_purges
         await run_in_thread(partial(replace, self._path, _lines(records), durably=True, mode=FILE_MODE))
+        self._completed_purges = purges
         self._spare_bytes = max(sum(map(len, _lines(records))), MIN_COMPACTION_BYTES)
 
     def _append(self, records: Iterable[SharedRecord]) -> None:

@@ -220,6 +220,19 @@ class SharedRecordStore:
             async with asyncio.timeout(timeout_s):
                 await self._file.flush()
 
+    def purge_file(self) -> None:
+        """Remove the earlier versions of all records from the file, in the background."""
+        self._file.purge()
+
+    @property
+    def is_file_purged(self) -> bool:
+        """Whether each call of `purge_file` has taken effect."""
+        return self._file.is_purged
+
+    def unsynced_servers(self) -> set[str]:
+        """Return the Redis servers that may lack a change of this store."""
+        return {name for name, replica in self._replicas.items() if not replica.is_current}
+
     def on_message(self, instance: str, message: str) -> None:
         """Apply a record update that the Redis server `instance` sent through Pub/Sub.
 

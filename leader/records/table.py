@@ -76,6 +76,13 @@ class ReplicatedRecordTable(Mapping[str, Value]):
             record = self._encode(key, value, max(clock.wall_ms(), old.version + 1 if old else 0))
             self._store(key, record, value, is_local=True)
 
+    def amend(self, key: str, value: Value) -> None:
+        """Replace the version of a record that this node has, but no later one that it has yet to receive.
+
+        `put` dates its write by the clock. On a node that was down, it would undo what was written meanwhile.
+        """
+        self._store(key, self._encode(key, value, self.records[key].version + 1), value, is_local=True)
+
     def receive(self, record: SharedRecord) -> None:
         """Merge a record from a Redis server or from the state directory.
 
