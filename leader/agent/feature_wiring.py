@@ -50,9 +50,11 @@ from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
+from leader.node.own_entry import clock_ahead_ms
 from leader.redis_client.client import RedisServerClient
 from leader.run_log import output_table, run_table
 from leader.run_log.database import LogDatabase
+from leader.run_log.deleter import OutputDeleter
 from leader.run_log.output_log import OutputLog
 from leader.run_log.peers import PeerChannel
 from leader.run_log.recorder import RunRecorder
@@ -240,15 +242,31 @@ class FeatureWiring:
         run_file = LogDatabase(state / f"runs-{config.cluster}.db", run_table.SCHEMA)
         output_file = LogDatabase(state / f"output-{config.cluster}.db", output_table.SCHEMA)
         recorder = RunRecorder(run_file, history, run_control.find_details)
+        shared = agent.job_service.outputs
         outputs = OutputLog(
-            config, output_file, history, lambda nonce: nonce in agent.jobs.runs.local_nonces()
+            config,
+            output_file,
+            history,
+            lambda nonce: nonce in agent.jobs.runs.local_nonces(),
+            shared.deletions,
         )
         channel = PeerChannel(
             config.node.name, lambda: [agent.workers[name].instance for name in agent.cluster.responding()]
         )
+        deleter = OutputDeleter(
+            config.node.name,
+            shared=shared,
+            records=agent.records,
+            outputs=outputs,
+            channel=channel,
+            cluster=agent.cluster,
+            event_bus=agent.event_bus,
+            clock_ahead_ms=lambda: clock_ahead_ms(agent.workers.values()),
+        )
         service = RunLogService(
             config.node.name,
             recorder=recorder,
+            deleter=deleter,
             outputs=outputs,
             channel=channel,
             histories=history,
@@ -258,6 +276,8 @@ class FeatureWiring:
         scope.listen(history.listeners, outputs.on_history_change)
         scope.listen(run_control.detail_listeners, recorder.on_details_change)
         scope.listen(agent.jobs.runs.run_listeners, recorder.on_reported_runs)
+        scope.listen(shared.deletions.listeners, deleter.on_deletion)
+        scope.add_task(deleter.run)
         scope.add_task(recorder.run)
         scope.add_task(service.copier.run)
         scope.add_task(service.summarizer.run)

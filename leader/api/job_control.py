@@ -32,6 +32,7 @@ from leader.model.job_status import (
     decode_job_document,
 )
 from leader.model.mutes import MuteChangeResult
+from leader.model.output_deletions import OutputDeletionResult
 from leader.model.run_log import OutputPage, RunListing
 
 METHOD_NOT_ALLOWED = 405
@@ -110,6 +111,17 @@ def fetch_output_page(
     body = {"election": election, "id": run.id, "node": run.node, "started_ms": run.started_ms}
     body |= {"attempt": attempt, "position": position}
     return _request(client, OutputPage, f"/v1/runs/{quote(job)}/output", body)
+
+
+def delete_job_output(client: AgentClientBase, job: str, election: str | None) -> OutputDeletionResult:
+    """Delete a job's stored output so far, on all nodes and Redis servers.
+
+    Raises:
+        Refused: the caller is no administrator, or no majority responds.
+        LeaderError: the job is unknown, or the agent is unreachable or outdated.
+    """
+    path = f"/v1/runs/{quote(job)}/delete-output"
+    return _request(client, OutputDeletionResult, path, {"election": election})
 
 
 def fetch_run_notes(client: AgentClientBase, job: str) -> JobRunNotes:

@@ -11,6 +11,7 @@ from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.cli.catch_up import catch_up_missed_runs
 from leader.cli.control import CONTROL_TIMEOUT, SocketOption, TimeoutOption, make_client, parse_for_option
+from leader.cli.job_log.delete import delete_output
 from leader.cli.job_log.logs import show_last_failure, show_run_output
 from leader.cli.job_log.runs import LISTING_TIMEOUT, require_job_name
 from leader.cli.job_run import run_job
@@ -76,7 +77,7 @@ def runs(  # noqa: PLR0913, PLR0917 - one for each option
     raise NotImplementedError  # declared only for help and completions: see QUICK in `main.py`
 
 
-@job.command(short_help="Print the output of a run, or follow it.")
+@job.command(short_help="Print, follow or delete the output of runs.")
 def logs(  # noqa: PLR0913, PLR0917 - one for each option
     name: JobArgument,
     run_id: str | None = typer.Option(
@@ -84,6 +85,9 @@ def logs(  # noqa: PLR0913, PLR0917 - one for each option
     ),
     follow: bool = typer.Option(
         False, "--follow", "-f", help="Print the running run's output until it ends."
+    ),
+    delete: bool = typer.Option(
+        False, "--delete", help="Erase all its output so far, on every node; needs root or [api] group."
     ),
     election: ElectionOption = None,
     as_json: bool = typer.Option(False, "--json", help="Print JSON."),
@@ -97,6 +101,10 @@ def logs(  # noqa: PLR0913, PLR0917 - one for each option
     to standard error.
     """
     agent = make_client(socket, timeout)
+    if delete:
+        if run_id is not None or follow:
+            raise UsageError("--delete erases the output of all the job's runs: leave out --run and --follow")
+        raise typer.Exit(delete_output(agent, name, election, as_json=as_json))
     if run_id is None and not follow:
         show_last_failure(agent, name, election, as_json=as_json)
     else:

@@ -1,4 +1,4 @@
-"""The stored formats of job histories, disabled jobs and job output, as tables of shared records.
+"""The stored formats of job histories, disabled jobs, job output and its deletions, as shared records.
 
 Each is a JSON array under the key `job:election`. Decoders get untrusted data.
 """
@@ -11,7 +11,13 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
+from leader.base.validators import (
+    require_int,
+    require_name,
+    require_names,
+    require_string,
+    require_timestamp_ms,
+)
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS, MAX_OUTPUT_BYTES
 from leader.model.job_history import (
     MAX_RUNNING_RUNS,
@@ -21,6 +27,7 @@ from leader.model.job_history import (
     JobHistoryEntry,
 )
 from leader.model.job_status import MAX_REASON_CHARS, JobDisableRecord
+from leader.model.output_deletions import OutputDeletion
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.records.model import ACTIVE_PRIORITY, ReplicatedTableSchema, SharedRecord
 
@@ -31,6 +38,7 @@ _MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
 _DEFAULT_PRIORITY, _LONG_GAP_PRIORITY, _FAILING_PRIORITY = range(3)
 OLD_MAX_JOB_HISTORIES = 1000
 """The limit in older agents."""
+MAX_DELETED_RUN_IDS = 2 * MAX_STORED_RUNS
 
 
 @immutable
@@ -121,6 +129,11 @@ def _decode_output(values: list[Any]) -> FailedRunOutput:
     )
 
 
+def _decode_deletion(values: list[Any]) -> OutputDeletion:
+    at_ms, run_ids, *_ = values  # a newer release may append fields
+    return OutputDeletion(require_timestamp_ms(at_ms), require_names(run_ids))
+
+
 HISTORY_SCHEMA = ReplicatedTableSchema(
     "history",
     MAX_JOBS,
@@ -151,3 +164,7 @@ OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
     _decode_output,
     old_max_records=500,
 )
+OUTPUT_DELETION_SCHEMA: ReplicatedTableSchema[OutputDeletion] = ReplicatedTableSchema(
+    "output-deletions", MAX_LINES, 100 * MAX_DELETED_RUN_IDS, list, _decode_deletion, merge=max
+)
+"""Its paths sort before those of `output`, so a sync reads a deletion before the output that it covers."""

@@ -12,7 +12,8 @@ from leader.claims.coordinator import JobCoordinator
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.job_history.records import OUTPUT_SCHEMA, FailedRunOutput, record_key
+from leader.job_history.failure_outputs import FailureOutputStore
+from leader.job_history.records import FailedRunOutput, record_key
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
 from leader.job_history.run_control import JobRunControl
 from leader.job_history.status_builder import ClusterCrontabLines, job_status, run_status
@@ -55,6 +56,7 @@ class JobManagementService:
         self.history = history
         self.removed_jobs = RemovedJobs(records.table(REMOVAL_SCHEMA))
         self.run_control = JobRunControl(history, records)
+        self.outputs = FailureOutputStore(records, history)
         self._config = config
         self._keeps_output = config.jobs.keep_output
         self._node = config.node.name
@@ -63,7 +65,6 @@ class JobManagementService:
         self._event_bus = event_bus
         self._cluster = cluster
         self._faults = FaultLog("the status of job %s cannot be displayed")
-        self._outputs = records.table(OUTPUT_SCHEMA)
 
     async def close(self) -> None:
         """Save the latest runs before the agent exits."""
@@ -127,7 +128,7 @@ class JobManagementService:
             next_run_ms=min((line.next_run_ms for line in lines if line.next_run_ms), default=None),
             removed=history.was_in_crontab and not may_be_scheduled,
             disabled=disable,
-            has_output=record_key(key) in self._outputs,
+            has_output=self.outputs.get(key) is not None,
         )
 
     def _outdated_nodes(self, feature: str = JOB_CONTROL) -> tuple[str, ...]:
@@ -267,13 +268,11 @@ class JobManagementService:
             return
         key = run.job, run.election
         entry = self.history.get(key).find(run.nonce) or JobHistoryEntry.from_record(run)
-        stored = self._outputs.get(record_key(key))
-        if stored is None or stored.run.ended_ms <= entry.ended_ms:
-            self._outputs.put(record_key(key), FailedRunOutput(entry, _user(peer), truncated, data))
+        self.outputs.put(key, FailedRunOutput(entry, _user(peer), truncated, data))
 
     def has_output(self, key: JobKey, nonce: str) -> bool:
         """Return whether any output of this run is stored. A line that redirects it leaves none."""
-        stored = self._outputs.get(record_key(key))
+        stored = self.outputs.get(key)
         return stored is not None and stored.run.nonce == nonce and bool(stored.data)
 
     def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
@@ -283,16 +282,19 @@ class JobManagementService:
             Refused: no output is stored.
             PermissionError: the client (`peer`) is neither the job's user nor allowed to control the agent.
         """
-        keys = [(job.job, job.election) for job in jobs if job.has_output]
-        if not keys:
+        keys = [(job.job, job.election) for job in jobs]
+        outputs = {key: output for key in keys if (output := self.outputs.get(key))}
+        if not outputs:
+            if any(map(self.outputs.is_deleted, keys)):
+                raise Refused(f"the output of the last failure of {jobs[0].job} was deleted")
             _require_once(jobs, "keep its output")
             last_run = f"leader job logs --run last {name_argument(jobs[0].job)}"
             reason = f"only failed runs of leader once or leader-once keep it here; try `{last_run}`"
             remedy = "run `leader config set jobs.keep_output true` on every node"
             advice = reason if self._keeps_output else remedy
             raise Refused(f"no output of {jobs[0].job} is stored: {advice}")
-        key = max(keys, key=lambda key: self._outputs[record_key(key)].run.ended_ms)
-        output = self._outputs[record_key(key)]
+        key = max(outputs, key=lambda key: outputs[key].run.ended_ms)
+        output = outputs[key]
         denial = control_denial_reason(peer, self._config.api.group)
         if denial and _user(peer) != output.user:
             raise PermissionError(f"{key[0]} ran as {output.user}, so {denial}")

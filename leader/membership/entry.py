@@ -78,6 +78,7 @@ JOB_STOP = "job-stop"
 OWED_LINES = "owed-lines"
 MUTES = "mutes"
 RUN_LOG = "run-log"
+OUTPUT_DELETION = "output-deletion"
 ALERTS_V3, ALERTS_V4 = "alerts-v3", "alerts-v4"
 """Older agents choose the sender of an alert by these, instead of by `alert_kinds`."""
 FEATURES = (
@@ -92,6 +93,7 @@ FEATURES = (
     ALERTS_V3,
     ALERTS_V4,
     RUN_LOG,
+    OUTPUT_DELETION,
 )
 """The features of this version that other nodes must check for, because older agents lack them."""
 

@@ -7,4 +7,5 @@ Read `service.py` first. Rows take this way:
 `summarizer.py` reduces the last day of them for the web page.
 
 Output goes from a guard through `routes.py` and `output_log.py` into `output_table.py`.
+`deleter.py` removes it again.
 """

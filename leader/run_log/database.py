@@ -130,6 +130,11 @@ class LogDatabase:
 
     # In a thread.
 
+    def exists(self) -> bool:
+        """Return whether the file or its write-ahead log exists, once a running transaction has ended."""
+        with self._connection_lock:
+            return bool(self._read_file_states())
+
     def _transact(self, function: Callable[[Connection], Result], *, needs_space: bool) -> Result:
         try:
             import sqlite3  # noqa: PLC0415 - a Python without it must still run the agent
@@ -181,7 +186,7 @@ class LogDatabase:
 
     def _require_space(self) -> None:
         directory = self.path.parent
-        if shutil.disk_usage(directory).free < MIN_FREE_MIB * 2**20:
+        if is_disk_low(directory):
             raise LogUnavailableError(
                 f"logging has stopped: {directory} has less than {MIN_FREE_MIB} MiB free"
             )
@@ -205,6 +210,11 @@ class LogDatabase:
     def _set_aside(self) -> None:
         self._wal_path.unlink(missing_ok=True)
         self.path.replace(f"{self.path}{DAMAGED_SUFFIX}")
+
+
+def is_disk_low(directory: Path) -> bool:
+    """Return whether the logs must take no further space. This blocks."""
+    return shutil.disk_usage(directory).free < MIN_FREE_MIB * 2**20
 
 
 def _start_thread(function: Callable[[], object]) -> threading.Thread | None:

@@ -19,10 +19,18 @@ from leader.config.model import Config
 from leader.jobs.options import MAX_RETRIES
 from leader.model.job_history import JobHistory
 from leader.model.output_chunks import MAX_UPLOAD_PAUSE_S, UPLOAD_TIMEOUT_S
+from leader.model.output_deletions import OutputDeletions, is_output_deleted
 from leader.model.run_log import OutputPage, OutputState
 from leader.model.runs import RunState
 from leader.run_log import output_table
-from leader.run_log.database import DAMAGED_SUFFIX, Connection, LogBusyError, LogDatabase, LogUnavailableError
+from leader.run_log.database import (
+    DAMAGED_SUFFIX,
+    Connection,
+    LogBusyError,
+    LogDatabase,
+    LogUnavailableError,
+    is_disk_low,
+)
 from leader.run_log.logged_run import decode_job_key
 from leader.run_log.output_table import MAX_AGE_MS, OutputChunk, OutputClaim, OutputKey, StoredOutput
 from leader.run_log.peers import MAX_ERROR_CHARS, PAGE_BYTES, Content
@@ -88,6 +96,7 @@ class OutputLog:
         database: LogDatabase,
         histories: JobHistories,
         is_running: Callable[[str], bool],
+        deletions: OutputDeletions,
     ) -> None:
         """`is_running` says whether the run with this ID is active on this node."""
         self.database = database
@@ -95,6 +104,7 @@ class OutputLog:
         self._node = config.node.name
         self._histories = histories
         self._is_running = is_running
+        self._deletions = deletions
         self._claims: dict[OutputKey, OutputClaim] = {}
         self._failures: set[OutputKey] = set()
         self._has_pending = asyncio.Event()
@@ -105,7 +115,7 @@ class OutputLog:
 
     def on_claim(self, key: OutputKey, uid: int) -> bool:
         """Make a user the owner of a new run, and return whether its output is logged."""
-        if not self._settings.is_output_logged:
+        if not self._settings.is_output_logged or is_output_deleted(self._deletions, *key, clock.wall_ms()):
             return False
         # The queue fills up while the file cannot be written. Refusing the new run would end logging for
         # good, because only a logged run causes the next attempt to write.
@@ -187,6 +197,31 @@ class OutputLog:
         except OSError as error:
             log.warning("jobs.log_output is off, but %s cannot be deleted: %s", path, error.strerror)
 
+    async def erase(self, deletions: OutputDeletions) -> None:
+        """Remove deleted output from the files. A run without its row can add no further chunk.
+
+        Raises:
+            LogUnavailableError: a file cannot be changed.
+        """
+        path, claims = self.database.path, self._claims.items()
+        self._claims = {key: it for key, it in claims if not is_output_deleted(deletions, *key, it.at_ms)}
+
+        def erase_rows(db: Connection) -> None:
+            output_table.erase(db, deletions, clock.wall_ms(), in_place=is_disk_low(path.parent))
+
+        try:
+            if not self._settings.is_output_logged:
+                await run_in_thread(partial(_delete_files, path))
+                return
+            # Without a file there is nothing to erase, and a low disk would not allow a new one.
+            if await run_in_thread(self.database.exists):
+                await self.database.call(erase_rows)
+            await run_in_thread(partial(Path(f"{path}{DAMAGED_SUFFIX}").unlink, missing_ok=True))
+        except OSError as error:
+            raise LogUnavailableError(
+                f"{error.filename or path} cannot be deleted: {error.strerror}"
+            ) from None
+
     # Reading.
 
     async def read(self, request: OutputRequest) -> OutputPage:
@@ -205,6 +240,8 @@ class OutputLog:
             )
             reason = f"logging is off on {self._node}: for later runs, run {commands} on every node"
             return OutputPage(OutputState.ABSENT, reason=reason)
+        if is_output_deleted(self._deletions, request.job, request.id, request.started_ms):
+            return OutputPage(OutputState.ABSENT, reason="it was deleted")
         await self._flush()
         key = OutputKey(request.job, request.id)
         stored = await self.database.call(
@@ -263,4 +300,4 @@ def _expire_damaged_file(path: Path, now_ms: int) -> None:
 def _delete_files(path: Path) -> None:
     for suffix in ("-wal", "-journal", DAMAGED_SUFFIX, ""):
         if (file := Path(f"{path}{suffix}")).exists():
-            file.unlink()
+            file.unlink(missing_ok=True)

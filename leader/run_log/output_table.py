@@ -1,11 +1,13 @@
 """The format and the queries of `output-CLUSTER.db`: chunks of output by position. Each function blocks."""
 
+import zlib
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from leader.base.validators import require_int, require_string
 from leader.model.job_history import JOB_EXPIRY_MS
 from leader.model.output_chunks import LOG_HEAD_BYTES, LOG_TAIL_BYTES, MAX_CHUNK_BYTES, OutputEnd
+from leader.model.output_deletions import OutputDeletions, is_output_deleted
 from leader.run_log.database import Connection
 from leader.run_log.retention import FairShareTable, drop_empty_shares
 
@@ -170,3 +172,33 @@ def expire(db: Connection, before_ms: int) -> None:
         db.commit()
         # On a quiet node, old copies of the deleted pages would stay in the write-ahead log for months.
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
+
+def erase(db: Connection, deletions: OutputDeletions, now_ms: int, *, in_place: bool) -> None:
+    """Remove every byte of deleted output from the file and from its write-ahead log.
+
+    Deleting the rows is not enough, even with `secure_delete`: when SQLite moves a row to another page, a
+    copy can stay in the unused part of the old one. So the file is rebuilt, also if the rows were trimmed
+    earlier. Its header then gets a checksum of the deletions, so that not every start rebuilds it again.
+
+    With `in_place`, the rebuild has no journal. It then needs no free space, but a crash damages the file.
+    """
+
+    def is_deleted(job: object, run_id: str, claimed_ms: int) -> bool:
+        # A date in the future is from a clock that was wrong, so the run may precede any deletion.
+        return is_output_deleted(
+            deletions, require_string(job), run_id, 0 if claimed_ms > now_ms else claimed_ms
+        )
+
+    rows = db.execute("SELECT number, job, id, tick_ms FROM outputs")
+    numbers = [(number,) for number, *run in rows if is_deleted(*run)]
+    times = sorted((key, deletion.at_ms) for key, deletion in deletions.items())
+    checksum = zlib.crc32(repr(times).encode()) // 2  # the header has a signed 32-bit number
+    if numbers or db.execute("PRAGMA application_id").fetchone() != (checksum,):
+        if in_place:
+            db.execute("PRAGMA journal_mode = OFF")
+        db.execute("PRAGMA application_id = 0")
+        db.executemany("DELETE FROM outputs WHERE number = ?", numbers)
+        drop_empty_shares(db)
+        db.executescript(f"VACUUM; PRAGMA application_id = {checksum}; PRAGMA journal_mode = WAL;")
+    db.execute("PRAGMA wal_checkpoint(TRUNCATE)")

@@ -1,4 +1,4 @@
-"""Routes that list past runs, and that store and read their output.
+"""Routes that list past runs, and that store, read and delete their output.
 
 Output is read with a POST, which neither TCP clients nor web pages may send.
 """
@@ -8,8 +8,10 @@ from functools import partial
 from urllib.parse import parse_qsl
 
 from leader.base import clock
+from leader.base.scheduling import run_in_slices
 from leader.base.steps import Steps
 from leader.base.validators import parse_unsigned
+from leader.errors import Refused
 from leader.model.output_chunks import MAX_CHUNK_BYTES, OutputEnd, UnloggedOutput
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, OutputState
 from leader.run_log.database import LogBusyError, LogUnavailableError
@@ -27,7 +29,7 @@ from leader.server.http import (
     json_response_in_steps,
     respond_in_slices,
 )
-from leader.server.peers import user_name
+from leader.server.peers import PeerCredentials, user_name
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
 from leader.server.router import FeatureRoutes
@@ -60,6 +62,7 @@ class RunLogRoutes:
         routes.get("/v1/runs/{job}", partial(_defer, self._list))
         routes.post("/v1/runs/{job}/output", partial(self._authorize, self._read), reason="needs permission")
         routes.post("/v1/jobs/{job}/output", partial(self._authorize, self._store))
+        routes.post("/v1/runs/{job}/delete-output", self._authorize_deletion)
 
     def _authorize(self, handler: OutputHandler, request: HttpRequest, job: str) -> HttpResponse:
         """Call the handler if the client may run jobs. Others own no run, and must not reach other nodes."""
@@ -69,6 +72,25 @@ class RunLogRoutes:
                 request, f"output is for the job's user and the administrators; {denial}"
             )
         return _defer(partial(handler, user_name(request.peer.uid)), request, job)
+
+    def _authorize_deletion(self, request: HttpRequest, job: str) -> HttpResponse:
+        """Start a deletion if the client is an administrator."""
+        denial = self._permissions.control_denial_reason(request.peer)
+        if denial or request.peer is None:
+            return self._permissions.deny(request, denial)
+        return _defer(partial(self._delete, request.peer), request, job)
+
+    async def _delete(self, peer: PeerCredentials, request: HttpRequest, job: str) -> HttpResponse:
+        """Delete a job's output. A mistyped name gets 404, or its user would think the output gone."""
+        service, body = self._service(), JsonRequestBody(request.body)
+        election = body.name("election", "") if body.has("election") else ""
+        if not await service.has_run(validate_name(job, "job"), election):
+            if not_found := await run_in_slices(self._check_job(job), owner=self):
+                return not_found
+            if election:
+                message = f"no run of {job} is known in election {election}"
+                return json_response(404, {"error": message, "matches": []})
+        return json_response(200, await service.deleter.delete(job, election, peer))
 
     async def _list(self, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with the runs that match the query string."""
@@ -127,6 +149,8 @@ def _defer(
             return await handler(request, job)
         except BadRequestError as error:
             return error_response(400, str(error))
+        except Refused as error:
+            return error_response(409, str(error))
         except LogUnavailableError as error:
             return error_response(503, str(error))
 

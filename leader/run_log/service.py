@@ -18,6 +18,7 @@ from leader.run_log import run_table
 from leader.run_log.copier import RunLogCopier
 from leader.run_log.coverage import Period, gaps_before, parts_within
 from leader.run_log.database import LogUnavailableError
+from leader.run_log.deleter import OutputDeleter
 from leader.run_log.logged_run import LoggedRun, decode_job_key
 from leader.run_log.output_log import OutputLog, OutputRequest, decode_page
 from leader.run_log.peers import Content, PeerChannel
@@ -33,17 +34,19 @@ FETCH_TIMEOUT_S = 8
 class RunLogService:
     """Answer the queries of local clients and of other agents."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - keyword arguments
         self,
         node: str,
         *,
         recorder: RunRecorder,
         outputs: OutputLog,
+        deleter: OutputDeleter,
         channel: PeerChannel,
         histories: JobHistories,
         cluster: ClusterView,
     ) -> None:
         self.outputs = outputs
+        self.deleter = deleter
         self.channel = channel
         self.copier = RunLogCopier(recorder, channel, lambda: cluster.nodes_with(RUN_LOG) & cluster.alive())
         self.summarizer = DaySummarizer(recorder, histories, cluster)
@@ -96,6 +99,12 @@ class RunLogService:
     async def has_job(self, job: str) -> bool:
         """Return whether the log has a run of this job, or raise `LogUnavailableError`."""
         return await self._recorder.read(partial(run_table.has_job, job=job))
+
+    async def has_run(self, job: str, election: str) -> bool:
+        """Return whether the shared records or the log know a run of a job, which may have been removed."""
+        await self._histories.wait_synced()
+        query = RunQuery(job, election, limit=1)
+        return self.deleter.has_runs(job, election) or bool((await self.list_runs(query)).runs)
 
     def _display(self, alive: Collection[str] | None, run: LoggedRun) -> ListedRun:
         key, entry = decode_job_key(run.job), run.entry
@@ -150,6 +159,8 @@ class RunLogService:
         match request.get("kind"):
             case "output":
                 return asdict(await self.outputs.read(OutputRequest.decode(request)))
+            case "deletion":
+                return self.deleter.respond(request)
             case "coverage":
                 return await self.copier.respond_with_coverage(request)
             case "runs":

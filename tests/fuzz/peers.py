@@ -28,7 +28,8 @@ from tests.support.run_log import FakePubSubServer, log_nodes
 KEY = OutputKey("pay:default", "run1")
 STATES = ("running", "done", "failed", "missed", "skipped")
 PEER_VALUES = [
-    *VALUES, *STATES, "output", "coverage", "runs", "denied", "a:b", "*:*", "a:b:c", "é", "AAAA" * 1400,
+    *VALUES, *STATES, "output", "coverage", "runs", "deletion",
+    "denied", "a:b", "*:*", "a:b:c", "é", "AAAA" * 1400,
     "leader.late-999999999-x", clock.MAX_WALL_MS, 2**53 - 1, [5, 1], {"error": "\x1b[2J" * 200},
 ]  # fmt: skip
 OVERSIZED = [b64encode(zlib.compress(data)).decode() for data in (b"[" * 60_000, b" " * 2**22, b"9" * 9000)]

@@ -104,6 +104,7 @@ def test_operators_changes_are_logged_with_uid_and_pid(cluster: Cluster, leader:
         *((leader, f"/v1/jobs/report/{action}", {}) for action in ("clear", "disable", "enable")),
         (leader, "/v1/mute", {"for_ms": 60_000}),
         (leader, "/v1/unmute", {}),
+        (leader, "/v1/runs/report/delete-output", {}),
     ):
         start = len(node.log())
         assert post(node, OPERATOR, path, body)[0] == 200, path

@@ -18,6 +18,7 @@ from tests.support.logged_jobs import (
     read_last_output,
     run_printing_job,
 )
+from tests.support.output_search import SECRET, files_with_secret
 from tests.support.polling import always, until
 from tests.support.state_disk import MOUNT_EXT4, MOUNT_TMPFS, start_on_own_disk
 
@@ -90,6 +91,28 @@ def test_full_disk_stops_only_the_logging_until_space_is_freed(cluster: Cluster,
         assert "MiB free" not in leader.run("job", "runs").stderr
         assert "the output is incomplete" in read_last_output(follower, "running", "failed").stderr
         assert term_of(leader) == term
+
+
+@needs_own_disk
+@pytest.mark.parametrize("free_kib", [1024, 0], ids=["nearly-full", "full"])
+def test_output_is_deleted_on_a_low_disk_and_a_full_one_is_named(cluster: Cluster, free_kib: int) -> None:
+    """The node with the full disk erases its copy as soon as there is room."""
+    leader, follower = cluster.nodes.values()
+    with start_on_own_disk(leader, MOUNT_TMPFS) as disk:
+        start_follower(cluster)
+        assert_job_is_logged(leader, "other")
+        with guarded_job(leader, "report", f"echo {SECRET}; exit 3") as guard:
+            finish_job(guard)
+        until(lambda: len(files_with_secret(disk.path)) == 2, "the log and the records have the output")
+        with disk.filled(free_kib * 1024):
+            result = follower.run("job", "logs", "report", "--delete")
+            if free_kib:
+                assert (result.code, files_with_secret(disk.path)) == (0, set()), result
+            else:
+                assert (result.code, "a has not confirmed" in result.stderr) == (1, True), result
+        until(lambda: not files_with_secret(disk.path), "the output is gone")
+        assert read_last_output(follower, "other").output == "other\n"
+        assert_job_is_logged(leader, "after")
 
 
 @needs_own_disk

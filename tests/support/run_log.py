@@ -11,6 +11,7 @@ from leader.model.job_history import JobHistory
 from leader.model.run_details import RunDetails
 from leader.run_log import output_table, run_table
 from leader.run_log.database import LogDatabase
+from leader.run_log.deleter import OutputDeleter
 from leader.run_log.output_log import OutputLog
 from leader.run_log.peers import PeerChannel
 from leader.run_log.recorder import RunRecorder
@@ -67,7 +68,7 @@ class LogNode:
     """One node's run log, with its files in `directory`."""
 
     def __init__(self, name: str, directory: Path, servers: list[FakePubSubServer]) -> None:
-        self.histories, self.details, self.running = FakeHistories(), {}, set()
+        self.histories, self.details, self.running, self.deletions = FakeHistories(), {}, set(), {}
         config = SimpleNamespace(
             node=SimpleNamespace(name=name), jobs=JobsConfig(keep_output=True, log_output=True)
         )
@@ -77,7 +78,9 @@ class LogNode:
             lambda _key, nonce: self.details.get(nonce, RunDetails(nonce)),
         )
         output_file = LogDatabase(directory / f"output-{name}.db", output_table.SCHEMA)
-        self.outputs = OutputLog(config, output_file, self.histories, self.running.__contains__)
+        self.outputs = OutputLog(
+            config, output_file, self.histories, self.running.__contains__, self.deletions
+        )
         self.channel = PeerChannel(name, lambda: servers)
         cluster = SimpleNamespace(
             alive=lambda: set(servers[0].channels),
@@ -85,10 +88,21 @@ class LogNode:
             inventories=dict,
             nodes_without=lambda _feature: {"old"},
         )
+        self.deleter = OutputDeleter(
+            name,
+            shared=self,
+            records=SimpleNamespace(is_file_purged=True, problem=""),
+            outputs=self.outputs,
+            channel=self.channel,
+            cluster=cluster,
+            event_bus=None,
+            clock_ahead_ms=int,
+        )
         self.service = RunLogService(
             name,
             recorder=self.recorder,
             outputs=self.outputs,
+            deleter=self.deleter,
             channel=self.channel,
             histories=self.histories,
             cluster=cluster,

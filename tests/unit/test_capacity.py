@@ -20,7 +20,7 @@ from leader.claims.runs import CLAIM_TABLE_LIMIT
 from leader.claims.wire import decode_digests
 from leader.config.quorum import MAX_INSTANCES
 from leader.inventory.wire import decode_inventory, encode_inventory
-from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
+from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_DELETION_SCHEMA, OUTPUT_SCHEMA
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
@@ -46,6 +46,7 @@ JOB_SCHEMAS = (
     HISTORY_SCHEMA,
     DISABLE_SCHEMA,
     OUTPUT_SCHEMA,
+    OUTPUT_DELETION_SCHEMA,
     REMOVAL_SCHEMA,
     STOP_REQUEST_SCHEMA,
     RUN_DETAILS_SCHEMA,
@@ -145,7 +146,7 @@ def test_full_job_tables_fit_into_the_record_file() -> None:
     history = JobHistory((LONG_NAME, LONG_NAME), (run,) * 3 * MAX_STORED_RUNS)
     history_bytes = len(json.dumps(HISTORY_SCHEMA.encode(history)))
     total = max_records(HISTORY_SCHEMA) * history_bytes + max_records(OUTPUT_SCHEMA) * 2 * MAX_OUTPUT_BYTES
-    for schema in (DISABLE_SCHEMA, STOP_REQUEST_SCHEMA, RUN_DETAILS_SCHEMA):
+    for schema in (DISABLE_SCHEMA, OUTPUT_DELETION_SCHEMA, STOP_REQUEST_SCHEMA, RUN_DETAILS_SCHEMA):
         total += max_records(schema) * schema.max_chars
     assert 2 * total < MAX_FILE_BYTES
 
@@ -184,6 +185,7 @@ def test_manual_states_the_current_limits() -> None:
         "jobs in the history": HISTORY_SCHEMA.max_records,
         "jobs whose claims the Redis servers keep": CLAIM_TABLE_LIMIT.kept_jobs,
         "jobs with saved output": OUTPUT_SCHEMA.max_records,
+        "jobs with deleted output": OUTPUT_DELETION_SCHEMA.max_records,
         "jobs with retried, stopped or tolerated runs": RUN_DETAILS_SCHEMA.max_records,
         "connections of running jobs on a node": HttpServerLimits().job_streams,
         "calls waiting on a node": HttpServerLimits().job_waiting,

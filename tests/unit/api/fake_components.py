@@ -40,6 +40,7 @@ from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobStatusReport, JobTrendReport
 from leader.model.node_cron import NodeCronSnapshot
+from leader.model.output_deletions import OutputDeletionResult
 from leader.model.run_log import OutputPage, RunListing
 from leader.model.runs import RunRecord, RunState
 from leader.node.operator_commands import HandoverResult, NodePauseResult
@@ -237,13 +238,19 @@ class FakeRunLog:
     """An empty run log that accepts all output."""
 
     def __init__(self) -> None:
-        self.outputs = self
+        self.outputs = self.deleter = self
 
     async def list_runs(self, _query) -> RunListing:
         return RunListing("a", NOW_MS)
 
     async def has_job(self, _job) -> bool:
         return False
+
+    async def has_run(self, _job, _election) -> bool:
+        return False
+
+    async def delete(self, job, _election, _peer) -> OutputDeletionResult:
+        return OutputDeletionResult(job, ("a",), ())
 
     async def read_output(self, _node, _request) -> OutputPage:
         return OutputPage("complete")

@@ -1,12 +1,14 @@
 """The table of output: chunks by position, their limits, and their owner."""
 
+import sqlite3
 from contextlib import closing
 from random import Random
 
 import pytest
 
 from leader.model.output_chunks import LOG_HEAD_BYTES, LOG_TAIL_BYTES, MAX_CHUNK_BYTES
-from leader.run_log import output_table, retention
+from leader.model.output_deletions import OutputDeletion
+from leader.run_log import database, output_table, retention
 from leader.run_log.output_table import OutputChunk, OutputClaim, OutputKey
 from tests.support.run_log import database_in_memory
 
@@ -79,3 +81,41 @@ def test_expiry_deletes_a_runs_chunks(db):
     assert read_all(db) == b"secret"
     output_table.expire(db, 2)
     assert db.execute("SELECT count(*) FROM chunks").fetchone() == (0,)
+
+
+@pytest.mark.parametrize("in_place", [False, True])
+@pytest.mark.parametrize("is_trimmed", [False, True])
+@pytest.mark.parametrize("seed", [10, 11, 18])
+def test_erased_output_leaves_no_byte_in_the_files(tmp_path, seed, is_trimmed, in_place):
+    """With these seeds, merely deleting the rows leaves copies in pages that SQLite has rebalanced."""
+    random, kept = Random(seed), {}
+    with closing(sqlite3.connect(tmp_path / "output.db")) as db:
+        db.executescript(f"PRAGMA locking_mode = EXCLUSIVE; {database._SETTINGS} {output_table.SCHEMA}")
+        for number in range(600):
+            job = random.choice("abc")
+            key = OutputKey(f"{job}:default", str(number))
+            data = f"SECRET{job}".encode() * random.choice([2, 5, 30, 100, random.randrange(1, 900)])
+            output_table.add_runs(db, [OutputClaim(key, "app", number)])
+            output_table.add_chunk(db, key, "app", OutputChunk(1, 0, data), 1)
+            if job != "a":
+                kept[key] = data
+        if is_trimmed:
+            db.execute("DELETE FROM outputs WHERE job = 'a:default'")
+        db.commit()
+        output_table.erase(db, {"a:*": OutputDeletion(600)}, 600, in_place=in_place)
+        assert not [file.name for file in tmp_path.iterdir() if b"SECRETa" in file.read_bytes()]
+        assert {key: read_all(db, key) for key in kept} == kept
+        assert db.execute("PRAGMA journal_mode").fetchone() == ("wal",)
+
+
+def test_erasing_keeps_later_runs_and_rebuilds_the_file_once(db):
+    """A run that is named or dated in the future is erased, although its time is after the deletion."""
+    times = {"same": 10, "later": 11, "named": 12, "future": 21}
+    output_table.add_runs(db, [OutputClaim(KEY._replace(id=name), "app", at) for name, at in times.items()])
+    db.commit()
+    statements = []
+    db.set_trace_callback(statements.append)
+    for _ in range(2):
+        output_table.erase(db, {KEY.job: OutputDeletion(10, ("named",))}, 20, in_place=False)
+    assert db.execute("SELECT id FROM outputs").fetchall() == [("later",)]
+    assert statements.count("VACUUM;") == 1

@@ -1,0 +1,50 @@
+"""`leader job logs --delete` beside the last two releases without it, and across an upgrade."""
+
+from pathlib import Path
+
+import pytest
+import redis
+
+from tests.e2e.released import install_release
+from tests.e2e.test_released_records import hand_over, output_of
+from tests.integration.long_leases import unstarted_cluster
+from tests.support.logged_jobs import finish_job, guarded_job
+from tests.support.output_search import SECRET, files_with_secret, keys_with_secret
+from tests.support.polling import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(300)]
+
+
+@pytest.mark.parametrize(("commit", "setting"), [("8675ac3c", ""), ("e3180216", "log_output = true")])
+def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(
+    tmp_path: Path, commit: str, setting: str
+) -> None:
+    """It has run the job, and later refills an empty server on its own."""
+    with unstarted_cluster("ab", 10, more=f"[jobs]\nkeep_output = true\n{setting}") as cluster:
+        (old, new), urls = cluster.nodes.values(), cluster.quorum.urls
+        old.program = install_release(tmp_path, commit).command
+        hand_over(cluster, old)
+        with guarded_job(old, "report", f"echo {SECRET}; exit 3") as guard:
+            finish_job(guard)
+        until(lambda: files_with_secret(old.state) and files_with_secret(new.state), "both nodes store it")
+        assert "too old" in new.run("job", "logs", "report", "--delete", f"--socket={old.socket}").stderr
+
+        result = new.run("job", "logs", "report", "--delete")
+        assert (result.code, result.stderr.count("\n")) == (1, 1), result
+        assert f"{old} runs a version of leader before 0.7" in result.stderr
+        assert not files_with_secret(new.state) | keys_with_secret(*urls)
+        until(lambda: output_of(old, "job", "logs", "report") == "", "the old node has the blank record")
+
+        new.stop()
+        old.stop()
+        with redis.Redis.from_url(urls[0]) as server:
+            server.flushall()
+            old.start()
+            until(lambda: server.hexists("leader:test:records", "output/report:default"), "it is restored")
+        assert not keys_with_secret(*urls)
+
+        old.stop()
+        assert files_with_secret(old.state) or not setting
+        old.program = new.program
+        old.start()
+        until(lambda: not files_with_secret(old.state), "the upgraded node erases its files")
