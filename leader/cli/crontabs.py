@@ -69,7 +69,7 @@ def check_crontabs_offline(paths: Iterable[str], config_path: str) -> list[Docto
         config = load_for_crontab_check(config_path or None)
     except ConfigurationError as error:
         notes = [skipped_configuration_note(error.problems[0])]
-    host = replace(_configured_host(config, agent_uid=0), checks_unguarded=True)
+    host = replace(_configured_host(config, agent_uid=0), is_deploy_check=True)
     files, elections = [read_file(path, host) for path in paths], config.elections if config else ()
     return [*notes, *check_files(files, elections, host, FindingSeverity.CRITICAL)]
 

@@ -3,6 +3,7 @@
 Sources: the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
 """
 
+import math
 import re
 from collections.abc import Iterable
 from dataclasses import replace
@@ -280,6 +281,14 @@ def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
 
 def schedules_overlap(schedule: CronSchedule | None, other: CronSchedule | None, gap_ms: int) -> bool:
     """Return whether two cron schedules can fire less than `gap_ms` apart on the same day."""
+    return fires_within(schedule, other, 1 - gap_ms, gap_ms - 1)
+
+
+def fires_within(schedule: CronSchedule | None, other: CronSchedule | None, min_ms: int, max_ms: int) -> bool:
+    """Return whether `other` can fire from `min_ms` to `max_ms` after `schedule`, on the same day.
+
+    Both limits are inclusive. A negative one is a time before `schedule`.
+    """
     if schedule is None or other is None or schedule.is_random or other.is_random:
         return False
     is_any_day = schedule.matches_either_day or other.matches_either_day
@@ -287,10 +296,9 @@ def schedules_overlap(schedule: CronSchedule | None, other: CronSchedule | None,
         schedule.days_of_month & other.days_of_month and schedule.days_of_week & other.days_of_week
     ):
         return False
-    gap_minutes = min((gap_ms - 1) // MINUTE_MS, DAY)
-    window = _minute_mask(schedule)
-    for minutes in range(1, gap_minutes + 1):
-        window |= _minute_mask(schedule) << minutes | _minute_mask(schedule) >> minutes
+    mask, window = _minute_mask(schedule), 0
+    for minutes in range(max(math.ceil(min_ms / MINUTE_MS), -DAY), min(max_ms // MINUTE_MS, DAY) + 1):
+        window |= mask << minutes if minutes >= 0 else mask >> -minutes
     return bool(schedule.months & other.months and window & _minute_mask(other))
 
 

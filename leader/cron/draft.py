@@ -49,7 +49,7 @@ def load_draft(
         has_users, user = False, path.name if host.is_user(path.name) else ""
     else:
         # Standard input is usually from `crontab -l`, but a deploy may pipe in any file.
-        is_guessed = name != STDIN_NAME or host.checks_unguarded
+        is_guessed = name != STDIN_NAME or host.is_deploy_check
         has_users = is_guessed and _names_users(text, host)
         return ParsedCrontab(
             name, text, has_users, host, elections, file=status, is_format_guessed=is_guessed

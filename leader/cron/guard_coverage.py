@@ -55,10 +55,15 @@ def find_incomplete_guards(script: ParsedShellLine) -> Iterator[IncompleteCronta
 
     An example is `leader is-leader && a; b`, where `b` is unprotected.
     """
-    on_leader, on_follower = _ShellSimulator(is_leader=True), _ShellSimulator(is_leader=False)
-    on_leader.script(script)
-    on_follower.script(script)
-    yield from _in_script(script, on_leader.executed & on_follower.executed)
+    on_leader = executed_commands(script, is_leader=True)
+    yield from _in_script(script, on_leader & executed_commands(script, is_leader=False))
+
+
+def executed_commands(script: ParsedShellLine, *, is_leader: bool) -> set[int]:
+    """Return the IDs of the commands that may run on the leader, or on a follower."""
+    simulator = _ShellSimulator(is_leader=is_leader)
+    simulator.script(script)
+    return simulator.executed
 
 
 def _in_script(script: ParsedShellLine, executed: set[int]) -> Iterator[IncompleteCrontabGuard]:

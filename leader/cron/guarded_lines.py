@@ -1,4 +1,4 @@
-"""Find the `leader` calls in a shell line.
+"""Find the `leader` calls and the other programs in a shell line.
 
 Commands after `--` or quoted after `-c` are parsed recursively.
 """
@@ -39,6 +39,18 @@ WRAPPERS = USER_CHANGERS | {
     *("cronic", "systemd-cat", "systemd-inhibit", "chrt", "taskset", "stdbuf", "busybox"),
 }
 """Programs that run the command that follows them."""
+
+OPTIONS_WITH_VALUE = {
+    "command": ("-v", "-V"),
+    "doas": ("-u",),
+    "env": ("-u", "-C", "--chdir", "-S"),
+    "runuser": ("-u", "-g"),
+    "sudo": ("-u", "--user", "-g", "-D", "--chdir"),
+    "systemd-cat": ("-t", "-p"),
+    "time": ("-f", "-o", "--output"),
+    "timeout": ("-s", "--signal"),
+}
+"""The usual options of wrappers whose value is a separate word, and not a number."""
 
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 MAX_DEPTH = 8
@@ -240,6 +252,46 @@ def program_words(command: SimpleShellCommand, programs: Container[str]) -> list
     return next(
         (words[index:] for index, word in enumerate(candidates) if program_name(word) in programs), []
     )
+
+
+def local_commands(script: ParsedShellLine) -> Iterator[SimpleShellCommand]:
+    """Yield a line's commands in order, with those of nested scripts that run on this machine.
+
+    The script in `docker exec app sh -c 'SCRIPT'`, for example, is left out.
+    """
+    for command, _ in simple_commands(script.tree):
+        yield command
+        if nested := script.nested.get(id(command)):
+            programs = [program_name(word) for word in started_programs(command)]
+            if programs and programs[-1] in {"leader", *SHELLS, *SHELL_LAUNCHERS}:
+                yield from local_commands(nested)
+
+
+def started_programs(command: SimpleShellCommand) -> Iterator[ShellToken]:
+    """Yield a command's wrappers and then its program: `nice` and `/srv/job` in `nice -n 5 /srv/job now`."""
+    words = iter(command.words)
+    wrapper, expects_operand = "", False
+    for word in words:
+        if wrapper in SHELL_LAUNCHERS and word.text in ("-c", "-lc", "--command"):
+            return  # a script follows
+        if word.text in OPTIONS_WITH_VALUE.get(wrapper, ()):
+            next(words, None)
+            expects_operand = False
+        elif ASSIGNMENT.match(word.text) or (wrapper and _is_option_or_number(word)):
+            continue
+        elif expects_operand:
+            expects_operand = False
+        else:
+            yield word
+            wrapper = program_name(word)
+            if wrapper not in WRAPPERS or wrapper == "su":  # `su` starts only scripts
+                return
+            # A lock file or a user comes before the program.
+            expects_operand = wrapper in ("flock", "runuser")
+
+
+def _is_option_or_number(word: ShellToken) -> bool:
+    return word.text.startswith("-") or word.text.rstrip("smhd").replace(".", "").isdecimal()
 
 
 def _shell_name(words: list[ShellToken]) -> str:

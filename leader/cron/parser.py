@@ -84,10 +84,12 @@ class IndexedJobLine:
     file: str
     entry: CronEntry
     gap_ms: int
+    delay_ms: int
+    """How long the line sleeps before it calls its guard."""
     command: tuple[str, ...]
-    """The words and redirections of the line, without the guard and its settings."""
+    """The words and redirections of the line, without the guard, its settings and that sleep."""
     always_claims: bool
-    """Whether its user may run jobs, and no test precedes its guard."""
+    """Whether its user may run jobs, and no test or sleep of unknown length precedes its guard."""
 
 
 JobIndex = dict[tuple[str, ...], list[IndexedJobLine]]
@@ -118,8 +120,8 @@ class CronHostEnvironment:
     socket: str = ""
     """The socket of this machine's agent, if exactly one is running."""
     sh_is_dash: bool = True
-    checks_unguarded: bool = False
-    """Whether the doctor also reports the faults of files and lines that do not use `leader`."""
+    is_deploy_check: bool = False
+    """Whether this is `doctor --offline`, which also checks files and lines that do not use `leader`."""
     is_cron_stopped: bool = False
     """Whether the crontabs are installed, and no cron daemon is running."""
     skipped_minutes: range = range(0)
@@ -293,7 +295,7 @@ class ParsedCrontab:
     @property
     def checked_lines(self) -> list[CrontabLine]:
         """The entries whose schedule and shell syntax the doctor checks."""
-        return self.lines if self.host.checks_unguarded else self.guarded
+        return self.lines if self.host.is_deploy_check else self.guarded
 
     @cached_property
     def late_user_entries(self) -> list[CronEntry]:

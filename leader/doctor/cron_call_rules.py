@@ -15,9 +15,11 @@ from leader.cron.guarded_lines import (
     WRAPPING_COMMANDS,
     ParsedLeaderCommand,
     ParsedShellLine,
+    local_commands,
+    started_programs,
 )
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
 
 SETTINGS_OF_COMPOUND = re.compile(
     r"(?:LEADER_\w+=[\w./-]+[ \t]+)*LEADER_\w+=[\w./-]+"
@@ -87,6 +89,40 @@ def _is_missing(program: ShellToken, line: CrontabLine, crontab: ParsedCrontab) 
     if program.is_expanded or is_relative or not line.keeps_path:
         return False
     return not crontab.host.has_program(program.text, crontab.path(line.entry))
+
+
+def check_program_paths(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report absolute program paths at which there is no executable file."""
+    for line in crontab.checked_lines:
+        if missing := [path for path in _program_paths(line) if not crontab.host.has_program(path, "")]:
+            summary = f"this machine has no executable file {' or '.join(missing)}"
+            impact = "the command fails on a node that lacks it"
+            remedy = "correct the path, make the file executable, or deploy it before the line is due"
+            yield CrontabProblem(
+                missing_program_severity(crontab),
+                "crontab-program-missing",
+                line.entry.number,
+                summary,
+                impact,
+                remedy,
+            )
+
+
+def _program_paths(line: CrontabLine) -> Iterator[str]:
+    """Yield the literal absolute paths of the programs that a line expects to exist."""
+    if line.script is None:
+        return
+    # `check_executable` reports a missing `leader`.
+    skipped = {call.program.text for _, call in line.calls if line.keeps_path}
+    wrapping = {command_id for script in line.script.all_scripts() for command_id in script.nested}
+    for command in local_commands(line.script):
+        for word in started_programs(command):
+            if word.text.startswith("/") and not word.is_expanded and word.text not in skipped:
+                skipped.add(word.text)
+                yield word.text
+        # This command may test for a later program or create it, as in `test -x /srv/job && /srv/job`.
+        if id(command) not in wrapping:
+            skipped.update(word.text for word in command.words)
 
 
 def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -344,6 +380,7 @@ RULES = (
     check_percent,
     check_syntax,
     check_executable,
+    check_program_paths,
     check_subcommand,
     check_arguments,
     check_once_line,

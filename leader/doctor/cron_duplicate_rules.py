@@ -1,16 +1,17 @@
 """Rules for crontab lines that share a job name, within one file or across files."""
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from leader.base.durations import MINUTE_MS
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.paths import choose_client_socket
-from leader.base.shell_parser import TextEdit
+from leader.base.shell_parser import SimpleShellCommand, TextEdit
 from leader.cron.acceptance import ignores_malformed_file, malformed_lines
 from leader.cron.crontab_file import CrontabFile
-from leader.cron.dialects import CronDialect, schedules_overlap
-from leader.cron.guarded_lines import command_name, simple_commands
+from leader.cron.dialects import CronDialect, fires_within, schedules_overlap
+from leader.cron.guarded_lines import ASSIGNMENT, command_name, local_commands, simple_commands
 from leader.cron.ownership import crontab_owner
 from leader.cron.parser import CrontabLine, IndexedJobLine, JobIndex, ParsedCrontab
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
@@ -18,6 +19,8 @@ from leader.doctor.cron_result_rules import TESTS
 
 CODE = "crontab-same-job"
 RENAME = "give it its own name at the start of the line: LEADER_JOB=NAME COMMAND"
+SLEEP_DURATION = re.compile(r"(\d{1,9}(?:\.\d+)?)([smh]?)")
+SLEEP_UNITS_MS = {"": 1000, "s": 1000, "m": MINUTE_MS, "h": HOUR_MS}
 
 
 def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -29,9 +32,13 @@ def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     index: JobIndex = {} if crontab.host.jobs is None or _is_ignored(crontab) else crontab.host.jobs
     for line in crontab.guarded:
         entry = replace(line.entry, user=line.entry.user or crontab.owner)
-        always_claims = crontab.host.may_claim(entry.user) and not _is_conditional(line)
+        sleeps = _sleeps_before_guard(line)
+        delay_ms, command = _total_sleep_ms(sleeps), tuple(_command_words(line, sleeps))
+        always_claims = (
+            crontab.host.may_claim(entry.user) and delay_ms is not None and not _is_conditional(line)
+        )
         for key, gap_ms, edits in _jobs(line, entry.user):
-            indexed = IndexedJobLine(crontab.name, entry, gap_ms, tuple(_command_words(line)), always_claims)
+            indexed = IndexedJobLine(crontab.name, entry, gap_ms, delay_ms or 0, command, always_claims)
             earlier = index.setdefault(key, [])
             if problem := _find_conflict(indexed, earlier, crontab.host.cron):
                 yield replace(problem, remedy=problem.remedy + ("" if edits else RENAME), edits=edits)
@@ -49,7 +56,18 @@ def _find_conflict(
     for other in earlier:
         if _is_same_line(line, other):
             continue
-        if _compete(line, other, cron):
+        if line.delay_ms != other.delay_ms and _calls_overlap(line, other):
+            summary = f"despite the sleep, this line and {_location(other, line)} call one job within its gap"
+            impact = "the two calls count as one run, so the later one is skipped"
+            remedy = "give both lines a gap that is shorter than the time between their calls, or "
+            if _are_due_together(line, other, cron):
+                return CrontabProblem(CRITICAL, CODE, number, summary, impact, remedy)
+            warning = warning or CrontabProblem(WARNING, CODE, number, summary, impact, remedy)
+        elif (
+            line.delay_ms == other.delay_ms
+            and line.command != other.command
+            and _are_due_together(line, other, cron)
+        ):
             summary = f"{_location(other, line)} has the same job name and time, but another command"
             impact = "each run starts only one of the two commands, by chance"
             remedy = "delete the old line if a deploy has left it behind; to run both, "
@@ -58,19 +76,31 @@ def _find_conflict(
     return warning
 
 
-def _compete(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> bool:
-    """Return whether two different commands claim the job in the same minute."""
+def _are_due_together(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> bool:
+    """Return whether two lines are due in the same minute, and both then claim the job."""
     return (
-        line.command != other.command
-        and line.always_claims
+        line.always_claims
         and other.always_claims
         and schedules_overlap(line.entry.schedule, other.entry.schedule, MINUTE_MS)
         and line.entry.zone_name(cron) == other.entry.zone_name(cron)
     )
 
 
+def _calls_overlap(line: IndexedJobLine, other: IndexedJobLine) -> bool:
+    """Return whether the calls of two lines can be so close that they count as one run."""
+    if line.delay_ms == other.delay_ms:
+        return schedules_overlap(line.entry.schedule, other.entry.schedule, max(line.gap_ms, other.gap_ms))
+    # Comparing the sleep with the gap is not enough: after `sleep 50`, the other line's call of the next
+    # minute is only 10 s away. In each direction, the gap of the later call applies. Calls that are exactly
+    # one gap apart overlap too, because their start times vary a little.
+    offset_ms = line.delay_ms - other.delay_ms
+    return fires_within(
+        line.entry.schedule, other.entry.schedule, offset_ms - line.gap_ms, offset_ms + other.gap_ms
+    )
+
+
 def _check_pair(line: IndexedJobLine, other: IndexedJobLine) -> CrontabProblem | None:
-    if schedules_overlap(line.entry.schedule, other.entry.schedule, max(line.gap_ms, other.gap_ms)):
+    if _calls_overlap(line, other):
         summary = f"this is the same job as in {_location(other, line)}, at the same time"
         impact = "only one of the two runs each time"
     elif line.file != other.file and line.command != other.command:
@@ -118,15 +148,44 @@ def _is_conditional(line: CrontabLine) -> bool:
     return any(command_name(command) in TESTS for command in before)
 
 
-def _command_words(line: CrontabLine) -> Iterator[str]:
-    """Yield the words and redirections of a line, without its guard, `LEADER_*` settings and comment."""
+def _sleeps_before_guard(line: CrontabLine) -> list[SimpleShellCommand]:
+    """Return the `sleep` commands that delay the line's first `leader once`.
+
+    There are none under SHELL=leader-once, which claims the job before any command starts.
+    """
+    if line.job or line.script is None:
+        return []
+    scripts = line.script.all_scripts()
+    guards = {key for script in scripts for key, call in script.calls.items() if call.name == "once"}
+    before = takewhile(lambda command: id(command) not in guards, local_commands(line.script))
+    return [command for command in before if command_name(command) == "sleep"]
+
+
+def _total_sleep_ms(sleeps: Sequence[SimpleShellCommand]) -> int | None:
+    """Return how long these `sleep` commands take, or None if a duration is not literal."""
+    total_ms = 0
+    for command in sleeps:
+        _, *arguments = (word.text for word in command.words if not ASSIGNMENT.match(word.raw))
+        for duration in map(SLEEP_DURATION.fullmatch, arguments):
+            if duration is None:
+                return None
+            total_ms += round(float(duration[1]) * SLEEP_UNITS_MS[duration[2]])
+    return total_ms
+
+
+def _command_words(line: CrontabLine, sleeps: Sequence[SimpleShellCommand]) -> Iterator[str]:
+    """Yield a line's words and redirections, without its guard, `LEADER_*` settings, comment and `sleeps`."""
     if line.script is None:
         yield from line.entry.line[line.entry.start :].split()
         return
     for script in line.script.all_scripts():
         for command, _ in simple_commands(script.tree):
+            if any(command is sleep for sleep in sleeps):
+                continue
             call = script.calls.get(id(command))  # what it wraps is a script of its own
             words = call.before if call else command.words
+            if nested := script.nested.get(id(command)):  # so is the argument of `sh -c`
+                words = [word for word in words if word.text != nested.text.text]
             yield from (word.text for word in words if not word.raw.startswith("LEADER_"))
             yield from command.redirects
 

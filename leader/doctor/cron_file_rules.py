@@ -22,7 +22,7 @@ from leader.cron.parser import (
     ParsedCrontab,
 )
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
 from leader.doctor.cron_shell_rules import BASH_BUILTINS
 from leader.jobs.start import BUILT_IN
 
@@ -293,11 +293,13 @@ def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             unknown.setdefault(word, line.entry.number)
     for word, number in unknown.items():
         summary = f"the file was read as a user's crontab, and {word!r} is neither a user nor a program here"
-        impact = f"the command is not found; and in /etc/cron.d, {crontab.error_impact}"
+        impact = f"the command fails on a node that lacks it; in /etc/cron.d, {crontab.error_impact}"
         remedy = (
             "add the user or the program; to check a system crontab, put it into a directory named cron.d"
         )
-        yield CrontabProblem(CRITICAL, "crontab-user-unknown", number, summary, impact, remedy)
+        yield CrontabProblem(
+            missing_program_severity(crontab), "crontab-user-unknown", number, summary, impact, remedy
+        )
 
 
 def _possible_user(line: CrontabLine) -> str:

@@ -4,13 +4,16 @@ import re
 from collections.abc import Iterator
 
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
+from leader.cron.guard_coverage import executed_commands
 from leader.cron.guarded_lines import (
     GUARDS,
     ParsedShellLine,
     command_name,
+    local_commands,
     program_name,
     program_words,
     simple_commands,
+    started_programs,
 )
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
@@ -31,6 +34,18 @@ USUALLY_PER_MACHINE = {
     *("reboot", "shutdown", "apt", "aptitude", "dnf", "yum", "zypper", "apk", "fstrim", "updatedb"),
     *("certbot", "puppet", "chef-client", "ansible-pull", "salt-call", "freshclam", "ntpdate"),
 }
+LOCAL_DIRECTORY = r"(?:/tmp|/var/(?:log|tmp|cache|crash|lib/php\w*))(?:/|\s|$)"
+CLEANUP_ARGUMENTS = {
+    **dict.fromkeys(("docker", "podman", "nerdctl"), re.compile(r"^\w+ prune\b")),
+    **dict.fromkeys(("tmpwatch", "tmpreaper"), re.compile(rf"(?:^| ){LOCAL_DIRECTORY}")),
+    # Not /tmp: a job often removes its own temporary files.
+    **dict.fromkeys(("rm", "truncate"), re.compile(r"(?:^| )/var/(?:log|cache)/")),
+    "find": re.compile(rf"^(?:-[HLP] )?(?:/\S* )*{LOCAL_DIRECTORY}"),
+    "journalctl": re.compile(r"--vacuum-|--rotate"),
+    "systemd-tmpfiles": re.compile(r"--clean"),
+}
+"""Programs with the arguments that make them free this machine's own disk."""
+FIND_CLEANUP_ACTION = re.compile(r"\s-delete\b|(?:-exec|xargs)[^;|&]*[\s/](?:rm|rmdir|truncate|gzip)\b")
 TEXT_COMMANDS = {"echo", "printf", "logger", "mail", "mailx", "grep", "cd", "ssh"}
 """Programs that do not run their arguments on this machine."""
 HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
@@ -70,6 +85,32 @@ def _maintains_machine(command: SimpleShellCommand) -> bool:
     patterns = [SYSTEM_ARGUMENTS[name] for name in names & SYSTEM_ARGUMENTS.keys()]
     has_system_argument = any(pattern.fullmatch(word.text) for pattern in patterns for word in command.words)
     return has_system_argument or bool(names & PER_MACHINE_PROGRAMS)
+
+
+def check_cleanup_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report guarded commands that free the machine's own disk, such as `docker system prune`."""
+    for line in crontab.guarded:
+        if name := next(_guarded_cleanups(line), ""):
+            summary = f"this line cleans up with {name}, so it may be meant for every node"
+            impact = "it runs only on the leader, so the other nodes are never cleaned"
+            remedy = "unless the nodes share that storage, run it without a guard, from an unguarded file"
+            yield CrontabProblem(INFO, "crontab-every-node", line.entry.number, summary, impact, remedy)
+
+
+def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
+    """Yield the program of each cleanup command that followers skip."""
+    if line.script is None:
+        return
+    for command in local_commands(line.script):
+        for program in started_programs(command):
+            name = program_name(program)
+            arguments = " ".join(word.text for word in command.words if word.start > program.start)
+            if name not in CLEANUP_ARGUMENTS or not CLEANUP_ARGUMENTS[name].search(arguments):
+                continue
+            if name == "find" and not FIND_CLEANUP_ACTION.search(line.entry.line):
+                continue
+            if line.job or id(command) not in executed_commands(line.script, is_leader=False):
+                yield name
 
 
 def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -129,7 +170,10 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if any(line.once_jobs for line in mailing)
             else "redirect it (>>FILE 2>&1)"
         )
-        remedy = f'{keep}, or put this above line {number}: MAILTO=""'
+        if any(setting.name == "MAILTO" and setting.value for setting in crontab.crontab.settings):
+            remedy = f"check that every node can send mail, or {keep}"
+        else:
+            remedy = f'{keep}, or put this above line {number}: MAILTO=""'
         yield CrontabProblem(INFO, "crontab-mailed", number, summary, impact, remedy)
 
 
@@ -152,4 +196,4 @@ def _has_output(script: ParsedShellLine, commands: ShellCommandList) -> bool:
     return False
 
 
-RULES = (check_per_machine_jobs, check_job_names, check_unguarded, check_mailed_output)
+RULES = (check_per_machine_jobs, check_cleanup_jobs, check_job_names, check_unguarded, check_mailed_output)

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from leader.base.immutable import immutable
 from leader.base.shell_parser import TextEdit
-from leader.cron.parser import CrontabLine
+from leader.cron.parser import CrontabLine, ParsedCrontab
 from leader.doctor import FindingSeverity
 
 CRITICAL, WARNING, INFO = FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO
@@ -25,6 +25,14 @@ class CrontabProblem:
     impact: str
     remedy: str = ""
     edits: tuple[TextEdit, ...] = ()
+
+
+def missing_program_severity(crontab: ParsedCrontab) -> FindingSeverity:
+    """Return the highest severity that does not change the doctor's exit code.
+
+    The application may be deployed after its crontab, or this may be a build machine.
+    """
+    return WARNING if crontab.host.is_deploy_check else INFO
 
 
 def apply_edits(line: str, edits: Iterable[TextEdit]) -> str:

@@ -1,9 +1,11 @@
 """Rules for jobs whose recorded exit code does not show whether they succeeded."""
 
 import re
+import shlex
 from collections.abc import Iterator
 from itertools import takewhile
 
+from leader.base.paths import choose_client_socket
 from leader.base.shell_parser import (
     CompoundShellCommand,
     ShellCommandList,
@@ -12,6 +14,7 @@ from leader.base.shell_parser import (
     TextEdit,
 )
 from leader.cron.guarded_lines import (
+    LeaderCommandArguments,
     ParsedShellLine,
     command_name,
     simple_commands,
@@ -22,8 +25,10 @@ from leader.doctor.cron_problem import (
     WARNING,
     CrontabProblem,
 )
+from leader.jobs.options import CATCH_UP
 
 HIDDEN_FAILURE = "if it fails, the run is still recorded as done, and no alert is sent"
+IDLE_SUCCESS = "a false test counts as a success and ends the alert of a failed run"
 TEXT_SOURCES = {"", "echo", "printf", "date", "yes", "true", "hostname"}
 """Programs before a pipe whose exit code is not the job's result."""
 GREPS = {"grep", "egrep", "fgrep", "zgrep"}
@@ -47,7 +52,7 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.guarded:
         if _has_pipefail(line):
             continue
-        for script in _recorded_scripts(line):
+        for _, script in _recorded_scripts(line):
             if program := next(_piped_programs(script.tree), ""):
                 summary = f"a pipe hides the exit code of {program}"
                 edits = _enable_pipefail(line) if script is line.script else ()
@@ -185,9 +190,13 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report lines of the form `TEST && job`, which count as failed runs whenever the test is false.
 
     A test of the date, for example, is regularly false without anything being wrong.
+
+    Neither remedy is free. With `TEST || exit 0`, the next idle call reports that a failed job has recovered.
+    With the test before the guard, the agent cannot know when a run is due. That form also needs a test with
+    the same result on all nodes, so it is offered only for the date.
     """
     for line in crontab.guarded:
-        for script in _recorded_scripts(line):
+        for job, script in _recorded_scripts(line):
             tests = list(_final_tests(script.tree))
             # After a test for the primary, the usual remedy would hide that the job runs nowhere.
             if not tests or _tests_for_primary(line):
@@ -196,11 +205,34 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             edits = tuple(edit for fix in fixes for edit in fix) if all(fixes) else ()
             summary = "the job exits with 1 whenever its test is false"
             impact = "such a run is recorded as failed, and raises an alert"
-            remedy = "" if edits else "if that is not a failure, write: TEST || exit 0; COMMAND"
+            remedy = f"if you accept that {IDLE_SUCCESS}, "
+            remedy += "" if edits else "write: TEST || exit 0; COMMAND"
+            if fixes and not job.error and not CATCH_UP.from_options(job.values):
+                remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
             severity = WARNING if fixes else INFO
             yield CrontabProblem(
                 severity, "crontab-condition", line.entry.number, summary, impact, remedy, edits
             )
+
+
+def _suggest_test_before_guard(crontab: ParsedCrontab, line: CrontabLine) -> str:
+    """Return the advice to test the date first, with a guard that keeps the job's name and settings."""
+    call, place = "leader once …", "an unguarded file"
+    if line.job:
+        is_on_path = crontab.host.has_program("leader", crontab.host.cron.path)
+        program = "leader" if is_on_path else crontab.host.program or "leader"
+        words = [program, "once", line.assignments.get("LEADER_JOB") or "NAME"]
+        defaults = {"--election": "default", "--socket": choose_client_socket({})}
+        for option, value in line.job.values.items():
+            if option != "--wait" and value != defaults.get(option):  # a crontab cannot set the wait
+                words += [option, value]
+        call = f"{shlex.join(words)} -c 'JOB'"
+        if line.interpreter != "sh":
+            place += f" with SHELL={line.job.shell}"
+    return (
+        f"test the date before the guard, in {place}: `TEST && {call}`. "
+        "The job then has no catch-up, and a run that no node calls is not reported"
+    )
 
 
 def _tests_date(test: ShellPipeline) -> bool:
@@ -236,10 +268,11 @@ def _final_tests(commands: ShellCommandList) -> Iterator[ShellPipeline]:
             yield pipeline
 
 
-def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
-    """Yield the scripts of a line's jobs, and all scripts nested in them."""
-    for _, root in line.job_scripts:
-        yield from root.all_scripts()
+def _recorded_scripts(line: CrontabLine) -> Iterator[tuple[LeaderCommandArguments, ParsedShellLine]]:
+    """Yield the scripts of a line's jobs and all scripts nested in them, each with its job."""
+    for job, root in line.job_scripts:
+        for script in root.all_scripts():
+            yield job, script
 
 
 RULES = (check_pipes, check_filters, check_primary_tests, check_conditions)

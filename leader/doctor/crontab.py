@@ -47,10 +47,12 @@ ADVISORY_RULES = {
     *cron_exit_rules.RULES,
     *cron_process_rules.RULES,
     *cron_lock_rules.RULES,
+    cron_call_rules.check_program_paths,
+    cron_job_rules.check_cleanup_jobs,
 }
 """Rules that report nothing critical. The agent's scan skips them, because its CPU time is limited."""
-SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election"}
-"""The problems that one change of the configuration fixes for all lines."""
+SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election", "crontab-program-missing"}
+"""The problems that one change outside the crontab can fix for all lines."""
 
 
 def check_crontab(
@@ -84,7 +86,7 @@ def _problems(
 
     Most rules skip files that do not use `leader`, unless the host asks for them.
     """
-    is_checked = crontab.uses_leader or crontab.host.checks_unguarded
+    is_checked = crontab.uses_leader or crontab.host.is_deploy_check
     rules = RULES if is_checked else (cron_job_rules.check_unguarded,)
     problems = list(check_encoding(content, crontab.host.cron, crontab.name))
     for rule in rules:

@@ -87,7 +87,7 @@ def test_readme_starts_with_both_crontab_guards() -> None:
 @pytest.mark.parametrize("block", [block for block in blocks("crontab") if block not in LAUNCHER_LINES])
 def test_every_crontab_line_has_five_fields_and_a_guard(block: str) -> None:
     """A line copied into a crontab is one that cron takes; the shell guards all lines below it."""
-    guard = r"leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"
+    guard = r"(?:\[ .* \] && )?leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"
     first, _, rest = block.partition("\n")
     if first == "SHELL=/usr/bin/leader-once":
         guard, block = r"\S", re.sub(r"(?m)^[A-Z_]+=.*\n", "", rest)

@@ -59,3 +59,22 @@ def test_duplicate_node_name_and_unapplied_configuration_are_reported(cluster):
     assert "lease 10s there, 15s in the file" in found["agent-configuration"]["what"]
     assert "default 100 there, default 7 in the file" in found["agent-configuration"]["what"]
     assert "(generation 1, lease 10s)" in found["instance-other-configuration"]["remedy"]
+
+
+def test_recommended_date_test_keeps_the_alert_until_the_job_succeeds(cluster):
+    """The calls at which the test is false cause neither a recovery nor a missed run."""
+    start, condition = "*/2 * * * * root ", 'test "$(date)" = Monday'
+    cluster.start(f"SHELL=/usr/bin/leader-once\n{start}LEADER_JOB=pay {condition} && pay\n", TWO_NODES)
+    form = findings(cluster.leader())["crontab-condition"]["remedy"].split("`")[1]
+    cluster.write_crontab(start + form.replace("TEST", condition).replace("JOB", "pay") + "\n")
+    cluster.wait_until("01:59")
+    assert "crontab-condition" not in findings(cluster.leader())
+    cluster.job("pay").exit_code = 3
+    cluster.wait_until("02:01")
+    cluster.job("test").exit_code = 1
+    cluster.wait_until("02:09")
+    cluster.alerts.expect("pay failed")
+
+    cluster.job("test").exit_code = cluster.job("pay").exit_code = 0
+    cluster.wait_until("02:13")
+    cluster.alerts.expect("pay has recovered")

@@ -34,3 +34,15 @@ def test_doctor_objects_to_two_applications_with_one_job_name(cluster):
     cluster.wait(minutes=1)
     assert "WARNING crontab-same-job" in cluster.leader().run("leader doctor").output
     assert cluster.leader().run("leader health").result == 0
+
+
+@pytest.mark.parametrize(("sleep_s", "loses_runs"), [(30, False), (10, True), (50, True)])
+def test_copy_behind_a_sleep_is_reported_only_if_runs_are_lost(cluster, sleep_s, loses_runs):
+    """Two lines are meant to start one job twice a minute."""
+    call = "leader once poll --gap 20s -- poll\n"
+    cluster.job("sleep").duration_s = sleep_s
+    cluster.start(f"* * * * * root {call}* * * * * root sleep {sleep_s}; {call}", TWO_NODES)
+    cluster.wait_until("02:00")
+    assert cluster.job("poll").minutes.count("01:58") == (1 if loses_runs else 2)
+    assert ("crontab-same-job" in cluster.leader().run("leader doctor").output) == loses_runs
+    assert (cluster.leader().run("leader health").result != 0) == loses_runs

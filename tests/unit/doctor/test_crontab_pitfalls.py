@@ -25,11 +25,11 @@ MONTH_END = r'[ "$(date -d 2027-01-29 +\%d)" = 01 ]'
 
 
 def diagnose(text: str, host: CronHostEnvironment = HOST, name: str = "stdin") -> str:
-    """Summarise the findings, except the notes on mail and unguarded lines."""
+    """Summarise the findings, except the notes on mail, unguarded lines and missing programs."""
     return ", ".join(
         f"{finding.severity} {finding.code.removeprefix('crontab-')}"
         for finding in check_text(name, text + "\n", (), host)
-        if finding.code not in ("crontab-mailed", "crontab-unguarded")
+        if finding.code not in ("crontab-mailed", "crontab-unguarded", "crontab-program-missing")
     )
 
 
@@ -139,7 +139,7 @@ def test_similar_correct_crontab_passes(text: str) -> None:
 def test_suggested_line_has_the_right_exit_code(prefix: str, command: str, exit_code: int) -> None:
     """A real shell runs the suggestion, which keeps the job's name and needs no further fix."""
     findings = check_text("stdin", GUARDED + prefix + command + "\n", (), HOST)
-    fixed = findings[0].remedy.removeprefix("write line 2 as: " + EVERY)
+    fixed = findings[0].remedy.split("write line 2 as: " + EVERY)[1]
     assert diagnose(GUARDED + fixed) == ""
     job = resolve_line(fixed, {})
     assert job
@@ -223,6 +223,45 @@ def test_mail_note_never_advises_redirecting_output_that_can_be_kept() -> None:
     assert finding.remedy.startswith("run `leader config set jobs.keep_output true`")
     (finding,) = check_text("stdin", EVERY + "leader is-leader && job\n", (), keeping)
     assert finding.remedy.startswith("redirect it")
+
+
+@pytest.mark.parametrize("line", [ONCE + JOB, EVERY + "leader is-leader && job\n"])
+@pytest.mark.parametrize(("above", "below"), [("", ""), ("MAILTO=team\n", ""), ("", "MAILTO=team\n")])
+def test_mail_note_offers_empty_mailto_only_without_a_recipient(line: str, above: str, below: str) -> None:
+    """A file that names a recipient wants its mail."""
+    (finding,) = check_text("stdin", above + line + below, (), HOST)
+    assert ('MAILTO=""' in finding.remedy) == (above == below)
+
+
+@pytest.mark.parametrize("guard", [GUARDED, EVERY + "leader is-leader && ", EVERY + "leader once a -- "])
+@pytest.mark.parametrize(
+    ("command", "is_reported"),
+    [
+        ("docker system prune -af", True),
+        ("sudo -u app /usr/bin/podman image prune", True),
+        ("journalctl --vacuum-time=7d", True),
+        ("nice -n 19 find /var/log -name '*.gz' -mtime +30 -delete", True),
+        ("find /srv/cache /tmp/ -exec /bin/rm -f {} +", True),
+        ("bash -o pipefail -c 'find /var/tmp -print0 | xargs -0 rm'", True),
+        ("truncate -s 0 /var/log/app.log", True),
+        ("tmpreaper 7d /tmp", True),
+        ("docker exec app prune", False),
+        ("docker exec app sh -c 'find /tmp -delete'", False),
+        ("ssh build docker system prune", False),
+        ("journalctl --since today", False),
+        ("find /var/log -size +1G", False),
+        ("find /mnt/shared/tmp -newer /tmp/stamp -delete >>/var/log/clean", False),
+        ("rm /tmp/dump.sql", False),
+    ],
+)
+def test_guarded_cleanup_gets_a_note_if_it_is_local(guard: str, command: str, *, is_reported: bool) -> None:
+    """Followers would never be cleaned."""
+    assert diagnose(guard + command) == "info every-node" * is_reported
+
+
+def test_cleanup_before_the_guard_gets_no_note() -> None:
+    """It runs on every node."""
+    assert diagnose(EVERY + "docker system prune; leader once a -- job") == ""
 
 
 def test_crontab_with_cr_line_endings_is_reported(tmp_path: Path) -> None:

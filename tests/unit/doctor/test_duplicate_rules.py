@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.unit.doctor.crontab_cases import HOST, ONCE
+from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 from tests.unit.doctor.test_crontab_pitfalls import diagnose
 
 AT_2, AT_3 = "0 2 * * * root ", "0 3 * * * root "
@@ -51,3 +51,47 @@ def test_file_that_cron_ignores_conflicts_with_no_other(name, more):
     host = replace(HOST, jobs={})
     assert "critical" in diagnose(NAMED + "job old" + more, host, f"/etc/cron.d/{name}")
     assert diagnose(NAMED + "job new", host, "/etc/cron.d/b") == ""
+
+
+CALL = "leader once a --gap 20s -- job"
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        (CALL, f"sleep 30; {CALL}", ""),
+        (CALL, f"(/bin/sleep 0.5m && {CALL})", ""),
+        (CALL, f"sleep 15s; sleep 10 5; {CALL}", ""),
+        (f"cd /srv && sleep 10 && {CALL}", f"cd /srv && sleep 40 && {CALL}", ""),
+        (f"sh -c '{CALL}'", f"sh -c 'sleep 30; {CALL}'", ""),
+        (CALL, f"sleep 10; {CALL}", "critical"),
+        (CALL, f"sleep 20; {CALL}", "critical"),
+        (CALL, f"sleep 50; {CALL}", "critical"),
+        (CALL, "sleep 30; leader once a -- job", "critical"),
+        ("leader once a -- job", f"sleep 30; {CALL}", "critical"),
+        (CALL, "leader once a --gap 20s -c 'sleep 30; job'", "critical"),
+        (f"sleep 30; {CALL} old", f"sleep 30; {CALL} new", "critical"),
+        (CALL, f"sleep $DELAY; {CALL}", "warning"),
+    ],
+)
+def test_copy_behind_a_sleep_conflicts_only_within_the_gap(first, second, expected):
+    """The call of the next minute counts too. Neither the order of the lines nor their files matter."""
+    first, second = f"{EVERY}root {first}", f"{EVERY}root {second}"
+    assert diagnose(f"{first}\n{second}", name="/etc/cron.d/a").removesuffix(" same-job") == expected
+    host = replace(HOST, jobs={})
+    assert diagnose(second, host, "/etc/cron.d/a") == ""
+    assert diagnose(first, host, "/etc/cron.d/b").removesuffix(" same-job") == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (f"{AT_2}{CALL}\n{AT_2}sleep 50; {CALL}", ""),
+        (f"{AT_2}leader once a -- job\n{AT_2}sleep 30; {CALL}", ""),
+        (f"{AT_3}{CALL}\n{AT_2}sleep 1h; {CALL}", "warning same-job"),
+        (f"LEADER_GAP=20s\n{NAMED}job\n{NAMED}sleep 30; job", "critical same-job"),
+    ],
+)
+def test_daily_lines_are_compared_by_the_time_of_their_calls(text, expected):
+    """Only the later call's gap applies. SHELL=leader-once calls before the sleep."""
+    assert diagnose(text, name="/etc/cron.d/a") == expected

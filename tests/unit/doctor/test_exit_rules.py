@@ -67,7 +67,7 @@ def test_line_that_hides_its_result_is_reported(text: str, expected: str) -> Non
         GUARDED + "LEADER_RETRIES=1 ssh db job",
         LIMITED + "ssh db 'cd /srv && timeout 9m job'",
         LIMITED + "docker exec app /usr/bin/timeout 9m job",
-        LIMITED + "docker system prune -f",
+        LIMITED + "docker push app",
         LIMITED + "nice rsync -e ssh a db:b",
         LIMITED + "echo VACUUM | ssh db psql",
     ],

@@ -48,7 +48,7 @@ def check(tmp_path, monkeypatch, capsys):
     ("text", "code"),
     [
         ("0 3 * * root job\n", "schedule"),
-        (EVERY + "/srv/job now\n", "user-missing"),
+        (EVERY + "/usr/bin/job now\n", "user-missing"),
         (EVERY + "deploy job\n", "user-unknown"),
         (JOB.strip(), "no-newline"),
         (JOB.replace("\n", "\r\n"), "encoding"),
@@ -100,12 +100,12 @@ def test_unknown_user_of_a_draft_is_not_taken_for_its_program():
     """One finding covers all lines, and says how the file was read."""
     text = f"{ONCE}{EVERY}deploy /srv/a\n{EVERY}deploy /srv/b\n"
     (finding,) = check_text("app.cron", text, (), replace(HOST, keeps_output=True))
-    assert (finding.severity, finding.code) == ("critical", "crontab-user-unknown")
+    assert (finding.severity, finding.code) == ("info", "crontab-user-unknown")
     assert "read as a user's crontab, and 'deploy' is neither a user nor a program" in finding.what
 
 
 @pytest.mark.parametrize(
-    "command", ["job now", "cd /srv && job", "command job", "/srv/a b", "A=1 b", "tool -v"]
+    "command", ["job now", "cd /srv && job", "command job", "/usr/bin/a b", "A=1 b", "tool -v"]
 )
 def test_command_of_a_draft_is_not_taken_for_an_unknown_user(check, command):
     """It starts with a program or with shell syntax, or no command follows its first word."""
@@ -115,4 +115,81 @@ def test_command_of_a_draft_is_not_taken_for_an_unknown_user(check, command):
 def test_standard_input_may_have_a_user_column():
     """Without --offline, it is always read as a user's crontab."""
     text = EVERY + "root leader is-leader && job >log\n"
-    assert check_text("stdin", text, (), replace(HOST, checks_unguarded=True)) == []
+    assert check_text("stdin", text, (), replace(HOST, is_deploy_check=True)) == []
+
+
+def test_unknown_first_word_fails_only_in_cron_d(check):
+    """Elsewhere it may be a program that the nodes have, and this build machine lacks."""
+    text = ONCE + EVERY + "php /srv/a.php\n"
+    assert check(text, "crontab") == (0, {"crontab-user-unknown"})
+    assert check(text)[0] == 1
+
+
+@pytest.mark.parametrize("guard", [ONCE, ""], ids=["guarded", "unguarded"])
+def test_missing_program_is_reported_but_passes(check, guard):
+    """The application may be deployed later."""
+    assert check(guard + EVERY + "root /srv/typo\n") == (0, {"crontab-program-missing"})
+
+
+@pytest.mark.parametrize("command", ["/srv/typo", "php /srv/a.php"])
+@pytest.mark.parametrize(("is_offline", "severity"), [(True, "warning"), (False, "info")])
+def test_missing_program_is_a_warning_only_offline(command, is_offline, severity):
+    """Without --offline, a warning would change the exit code. One finding covers all lines."""
+    host = replace(HOST, keeps_output=True, is_deploy_check=is_offline)
+    (finding,) = check_text("app.cron", f"{ONCE}{EVERY}{command} 1\n{EVERY}{command} 2\n", (), host)
+    assert finding.severity == severity
+
+
+def missing_programs(command):
+    """Return the paths that the deploy check reports for a command."""
+    findings = check_text("cron.d/app", f"{EVERY}root {command}\n", (), replace(HOST, is_deploy_check=True))
+    words = (
+        word for each in findings if each.code == "crontab-program-missing" for word in each.what.split()
+    )
+    return [word for word in words if word.startswith("/")]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "A=/a '/srv/typo' /b >/c",
+        "cd /srv && (job | /srv/typo); /srv/typo",
+        "leader is-leader && /srv/typo",
+        "leader once a -- /srv/typo",
+        "leader once a -c /srv/typo",
+        "leader once a -- leader fence /mnt/fence -- /srv/typo",
+        "nice -n 10 timeout -s KILL 1.5h /srv/typo",
+        "sudo -u app env -C /srv A=b /srv/typo",
+        "/usr/bin/flock -w 5 /run/lock/a /srv/typo",
+        "flock -n /run/lock/a -c '/srv/typo now'",
+        "su - app -c '/srv/typo now'",
+        "runuser -u app -- /srv/typo",
+        "runuser -l app -c '/srv/typo now'",
+        "/bin/bash -lc '/srv/typo now'",
+    ],
+)
+def test_missing_program_is_found_behind_guards_and_wrappers(command):
+    """No other path of the line is taken for a program."""
+    assert missing_programs(command) == ["/srv/typo"]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "/srv/$APP/job; /srv/*/job; ./job; ~/job",
+        "timeout 5 job /srv/output",
+        "/usr/bin/time -o /srv/times job",
+        "test -x /srv/job && /srv/job",
+        "command -v /srv/job && /srv/job",
+        "cp job /srv/job && /srv/job",
+        "ssh db /srv/job",
+        "sudo docker exec app /bin/ash -c '/srv/job'",
+        "flock /run/lock/a chroot /jail sh -c /srv/job",
+        "for dir in /srv/a /srv/b; do job; done",
+        "case $PWD in /srv/a) job;; esac",
+        "/gone/leader is-leader && job",
+    ],
+)
+def test_path_that_need_not_be_a_local_program_is_not_reported(command):
+    """It is unknown, an argument, optional or remote. A missing `leader` has a finding of its own."""
+    assert missing_programs(command) == []

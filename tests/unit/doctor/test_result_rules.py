@@ -3,8 +3,8 @@
 import pytest
 
 from tests.support.doctor import check_text
-from tests.unit.doctor.crontab_cases import EVERY, HOST
-from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
+from tests.unit.doctor.crontab_cases import BARE, EVERY, HOST, PROGRAM
+from tests.unit.doctor.test_crontab_pitfalls import GUARDED, MONTH_END, diagnose
 
 PIPEFAIL = "LEADER_SHELL=/bin/bash; set -o pipefail; "
 FILTER = "{ grep -v done || test $? = 1; }"
@@ -53,7 +53,7 @@ def test_filter_or_condition_is_reported_if_it_decides_the_recorded_result(text:
 def test_corrected_line_fails_only_if_the_job_fails(command: str, corrected: str) -> None:
     """It needs no further correction."""
     remedy = check_text("stdin", f"{GUARDED}{command}\n", (), HOST)[0].remedy
-    assert remedy == f"write line 2 as: {EVERY}{corrected}"
+    assert remedy.endswith(f"write line 2 as: {EVERY}{corrected}")
     assert diagnose(GUARDED + corrected) == ""
 
 
@@ -62,3 +62,41 @@ def test_no_corrected_line_is_offered_where_an_edit_would_be_wrong(arguments: st
     """There is no shell, the outer shell would expand $?, or pipefail cannot be switched on."""
     finding = check_text("stdin", f"{EVERY}leader once a {arguments}\n", (), HOST)[0]
     assert finding.remedy.startswith("write { grep")
+
+
+def condition_remedy(text: str, host=HOST) -> str:
+    """Return the advice for a crontab with one line of the form `TEST && job`."""
+    findings = check_text("stdin", text + "\n", (), host)
+    return next(finding.remedy for finding in findings if finding.code == "crontab-condition")
+
+
+@pytest.mark.parametrize(
+    ("text", "is_offered"),
+    [
+        (f"{GUARDED}{MONTH_END} && job", True),
+        (f"{EVERY}leader once a -c '{MONTH_END} && job'", True),
+        (f'LEADER_CATCH_UP=6h\n{GUARDED}LEADER_CATCH_UP="" {MONTH_END} && job', True),
+        (f"LEADER_CATCH_UP=6h\n{GUARDED}{MONTH_END} && job", False),
+        (f"{GUARDED}LEADER_CATCH_UP=6h {MONTH_END} && job", False),
+        (f"{EVERY}leader once a --catch-up 6h -c '{MONTH_END} && job'", False),
+        (f"{GUARDED}test -f /srv/ready && job", False),
+    ],
+)
+def test_condition_before_the_guard_is_offered_for_a_date_without_catch_up(
+    text: str, *, is_offered: bool
+) -> None:
+    """Each form comes with its drawback."""
+    remedy = condition_remedy(text)
+    assert ("TEST && leader once" in remedy) == ("no catch-up" in remedy) == is_offered
+    assert "|| exit 0;" in remedy
+    assert "ends the alert" in remedy
+
+
+def test_condition_before_the_guard_keeps_the_name_and_settings() -> None:
+    """`leader once` would ignore the variables. Here, cron also needs its full path."""
+    settings = 'LEADER_SHELL=/bin/bash\nLEADER_ELECTION=batch\nLEADER_MAX_RUN="1 hour"\n'
+    remedy = condition_remedy(f"{settings}{GUARDED}LEADER_JOB=a {MONTH_END} && job", BARE)
+    place, form, _ = remedy.split("`")
+    assert "SHELL=/bin/bash" in place
+    assert form == f"TEST && {PROGRAM} once a --election batch --max-run '1 hour' -c 'JOB'"
+    assert diagnose(EVERY + form.replace("TEST", MONTH_END), BARE) == ""
