@@ -10,7 +10,6 @@ from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.election.driver import ElectionDriver
 from leader.election.rules.drains import DrainPhase
-from leader.election.shutdown import GuardOwner
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
@@ -101,7 +100,7 @@ class ElectionRoutes:
             election,
             stops_on_drain=stops_on_drain,
             service=query["service"] if is_valid_name(query.get("service")) else "",
-            owner=GuardOwner(request.peer.uid, request.peer.pid) if request.peer else None,
+            owner=request.peer,
         )
         return HttpResponse(200, json_line(first_event), subscribe=subscribe, is_for_job=True)
 

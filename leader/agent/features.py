@@ -214,7 +214,7 @@ class AgentFeatures:
     def open_output_log(self, request: JobClaimRequest, peer: PeerCredentials) -> bool:
         """Make a client the owner of its new run's output, and return whether that is logged."""
         key = OutputKey(":".join(request.job_key), request.nonce)
-        return self.run_log.call(lambda service: service.outputs.on_claim(key, peer.uid), default=False)
+        return self.run_log.call(lambda service: service.outputs.on_claim(key, peer.user), default=False)
 
     def on_registry_read(self) -> None:
         """Update the other nodes' inventories and services."""

@@ -14,23 +14,21 @@ from leader.base.logs import log
 from leader.config.model import ApiConfig
 from leader.election.store import make_directory
 from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
-from leader.server.peers import group_id
 
 WORLD_WRITABLE = 0o002
 
 
-def apply_permissions(path: Path, api: ApiConfig) -> None:
+def apply_permissions(path: Path, api: ApiConfig, gid: int | None) -> None:
     """Apply the configured mode and group to the socket, logging any failure."""
     try:
-        set_permissions(path, api.socket_mode, api.group)
+        set_permissions(path, api.socket_mode, gid)
     except OSError as error:
         log.error("the permissions of %s cannot be changed (%s)", path, error.strerror)
 
 
-def warn_if_inaccessible(path: Path, api: ApiConfig) -> None:
+def warn_if_inaccessible(path: Path, api: ApiConfig, gid: int) -> None:
     """Warn if the configured group cannot use the API socket because another group owns the socket."""
-    wanted, given = group_id(api.group), _group_of(path)
-    if api.socket_mode & WORLD_WRITABLE or wanted is None or given in {None, wanted}:
+    if api.socket_mode & WORLD_WRITABLE or _group_of(path) in {None, gid}:
         return
     log.warning(
         "the socket %s stays closed to the group %s, which the agent's user is not in: make it a member, or "
@@ -93,6 +91,8 @@ class SocketsAndLocks:
     locks: tuple[FileLock, ...]
     is_inherited: bool = False
     """Whether the sockets and locks were inherited through a reload."""
+    gid: int | None = None
+    """The ID of `[api] group`, once it is known."""
 
     def descriptors(self) -> tuple[int, ...]:
         """Return the file descriptors to pass on at a reload: the Unix socket, then the locks."""
@@ -139,7 +139,7 @@ class RuntimeFileRestorer:
             self._resources.locks = tuple(locks)  # keeps this lock if the next one fails
         if self._is_socket_lost():
             self._resources.listening = bind_socket(
-                self._paths.socket, self._api.socket_mode, self._api.group
+                self._paths.socket, self._api.socket_mode, self._resources.gid
             )
             self._socket = _inode(self._paths.socket)
 

@@ -37,6 +37,7 @@ from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.node.config_watcher import watch_configuration
 from leader.node.reload_check import check_reload
 from leader.redis_client.client import RedisServerClient
+from leader.server.accounts import AccountDirectory, group_id_within
 from leader.server.binding import TcpListener, bind_socket, remove_socket
 from leader.server.permissions import ApiPermissions
 from leader.server.server import ApiServer
@@ -48,6 +49,8 @@ INHERITED_TCP = "LEADER_INHERITED_TCP"
 """Holds the TCP socket inherited at a reload, if any, and its address."""
 
 MAX_DNS_TIMEOUT_S = 5.0
+GROUP_LOOKUP_TIMEOUT_S = 0.1
+"""How long a start waits for the socket's group. It is short because a reload must end within the lease."""
 DEFAULT_NOTIFY_INTERVAL_S = 5.0
 """How often to notify systemd during shutdown if its watchdog is disabled."""
 TIMEOUT_EXTENSION_US = 30_000_000
@@ -105,14 +108,20 @@ class AgentProcessRunner:
     def _acquire_resources(self) -> SocketsAndLocks:
         inherited = os.environ.pop(INHERITED, "")
         directories = self._paths.directories
+        api = self._config.api
+        gid = group_id_within(api.group, GROUP_LOOKUP_TIMEOUT_S)
         if inherited:
             listening, *descriptors = (int(descriptor) for descriptor in inherited.split(","))
             os.set_inheritable(listening, False)
             pairs = zip(self._paths.locked, descriptors, strict=True)
             locks = tuple(FileLock.inherited(*pair) for pair in pairs)
-            runtime_files.apply_permissions(self._paths.socket, self._config.api)
+            runtime_files.apply_permissions(self._paths.socket, api, gid)
             return SocketsAndLocks(
-                socket.socket(fileno=listening), self._inherited_tcp_listener(), locks, is_inherited=True
+                socket.socket(fileno=listening),
+                self._inherited_tcp_listener(),
+                locks,
+                is_inherited=True,
+                gid=gid,
             )
         self._paths.create_directories()
         if directories.runtime.samefile(directories.state):
@@ -121,10 +130,9 @@ class AgentProcessRunner:
                 "of them with LEADER_RUNTIME_DIR or LEADER_STATE_DIR"
             )
         locks = tuple(FileLock(path) for path in self._paths.locked)
-        tcp_listener = TcpListener.open(self._config.api.listen)
-        api = self._config.api
+        tcp_listener = TcpListener.open(api.listen)
         return SocketsAndLocks(
-            bind_socket(self._paths.socket, api.socket_mode, api.group), tcp_listener, locks
+            bind_socket(self._paths.socket, api.socket_mode, gid), tcp_listener, locks, gid=gid
         )
 
     def _inherited_tcp_listener(self) -> TcpListener:
@@ -160,7 +168,6 @@ class AgentProcessRunner:
         server = ApiServer(router, permissions, limits)
         self._install_signal_handlers(agent, resources)
         tune_interpreter()
-        runtime_files.warn_if_inaccessible(self._paths.socket, self._config.api)
         log.info(
             "agent starts",
             extra={
@@ -182,7 +189,11 @@ class AgentProcessRunner:
         )
         background = [
             asyncio.create_task(work)
-            for work in (self._ping_systemd(agent), self._restore_files(agent, resources, server))
+            for work in (
+                self._ping_systemd(agent),
+                self._restore_files(agent, resources, server),
+                self._ensure_socket_group(resources, permissions.accounts),
+            )
         ]
         if self._reload is not None:
             background.append(asyncio.create_task(_watch_configuration(agent, self._reload)))
@@ -212,6 +223,17 @@ class AgentProcessRunner:
                 if self._shutdown_plan is not None and not self._shutdown_plan.is_reload:
                     self._systemd.notify(f"EXTEND_TIMEOUT_USEC={TIMEOUT_EXTENSION_US}")
             await agent.heartbeats.sleep(int((interval_s or DEFAULT_NOTIFY_INTERVAL_S) * 1e9))
+
+    async def _ensure_socket_group(self, resources: SocketsAndLocks, accounts: AccountDirectory) -> None:
+        """Set the socket's group if its lookup was too slow for the start, and warn if it has no access."""
+        if resources.gid is None:
+            lookup = accounts.look_up_api_group()
+            await lookup.done.wait()
+            if lookup.value is None:
+                return
+            resources.gid = lookup.value
+            runtime_files.apply_permissions(self._paths.socket, self._config.api, resources.gid)
+        runtime_files.warn_if_inaccessible(self._paths.socket, self._config.api, resources.gid)
 
     async def _restore_files(self, agent: Agent, resources: SocketsAndLocks, server: ApiServer) -> None:
         """Recreate the socket and directories whenever they are deleted, and log it."""

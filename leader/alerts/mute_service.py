@@ -18,7 +18,7 @@ from leader.model.mutes import MAX_MUTE_MS, MAX_MUTED_JOBS, Mute, MuteChangeResu
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
-from leader.server.peers import PeerCredentials, user_name
+from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody
 from leader.server.router import FeatureRoutes
@@ -50,7 +50,7 @@ class MuteService:
             raise Refused(
                 f"at most {MAX_MUTED_JOBS} jobs can be muted: end another mute, or mute the whole cluster"
             )
-        user = printable(user_name(peer.uid))[:MAX_USER_CHARS]
+        user = printable(peer.user)[:MAX_USER_CHARS]
         version = max([now_ms, *(entry.version + 1 for entry in self._entries() if entry.mute.job == job)])
         self._store([MuteEntry(Mute(job, now_ms, now_ms + for_ms, reason, user), version)])
         self._event_bus.publish("alerts-muted", "alerts were muted", job=job, uid=peer.uid, pid=peer.pid)

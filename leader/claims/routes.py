@@ -138,8 +138,11 @@ class ClaimRoutes:
         routes.post("/v1/jobs/{job}/claim", partial(self._authorize, self._claim))
         routes.post("/v1/jobs/{job}/late", partial(self._authorize, self._claim_late))
         routes.post("/v1/jobs/{job}/start", partial(self._authorize, self._start))
-        routes.post("/v1/jobs/{job}/run", partial(self._authorize, self._run))
-        routes.post("/v1/jobs/{job}/end", partial(self._authorize, self._end))
+        routes.post("/v1/jobs/{job}/run", partial(self._authorize, self._run), on_slow_lookup=self._on_delay)
+        routes.post("/v1/jobs/{job}/end", partial(self._authorize, self._end), on_slow_lookup=self._on_delay)
+
+    def _on_delay(self, job: str) -> None:
+        self._jobs.runs.on_delayed_report(job)
 
     def _authorize(self, handler: JobHandler, request: HttpRequest, job: str) -> HttpResponse:
         """Call the handler if the client may run jobs."""

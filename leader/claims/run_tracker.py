@@ -91,6 +91,8 @@ class JobRunTracker:
         timeout_ns = 3 * heartbeats.interval_ns // 10  # a tenth of the lease
         self._fetcher = ChangedRunFetcher(node, workers, self.cache, self._merge_stored_runs, timeout_ns)
         self._local_runs: dict[str, LocalJobRun] = {}
+        self.delayed_reports: dict[str, Instant] = {}
+        """By job name, when a client's report was last seen waiting for a lookup."""
         self._started_at = clock.now_ns()
         # One interval each to notice the node's return, for its own check, and for its report to arrive.
         self._returns = NodeReturnTracker(self._started_at, RECONNECT_TIMEOUT_NS + 3 * self.check_interval_ns)
@@ -175,6 +177,14 @@ class JobRunTracker:
             self._report_running(local)
         local.exceeded_limit, local.disconnected_at = limit, clock.now_ns()
 
+    def on_delayed_report(self, job: str) -> None:
+        """Record that a client's report about a job is waiting for the lookup of its user or group.
+
+        The report cannot be accepted before its permission is known. But a run that counted as interrupted
+        in the meantime could be rerun while it is still running. So the job's runs get more time.
+        """
+        self.delayed_reports[job] = clock.now_ns()
+
     def _track(self, run: RunRecord) -> LocalJobRun | None:
         """Return the tracked run of a process that has contacted the agent, or None if the run has ended."""
         if run.nonce not in self._local_runs:
@@ -224,7 +234,14 @@ class JobRunTracker:
         """Mark the runs whose process is gone as interrupted."""
         now = clock.now_ns()
         self.sample_returned_nodes()
+        self.delayed_reports = {
+            job: seen_at
+            for job, seen_at in self.delayed_reports.items()
+            if now - seen_at <= RECONNECT_TIMEOUT_NS
+        }
         for local in tuple(self._local_runs.values()):
+            if local.run.job in self.delayed_reports:
+                continue
             if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
                 del self._local_runs[local.run.nonce]
                 self._interrupt(local.run, local.since, local.disconnected_at)
@@ -242,7 +259,8 @@ class JobRunTracker:
         """
         known = self.local_nonces()
         for orphan in self.cache.orphaned_runs(self._node, known, now - RECONNECT_TIMEOUT_NS):
-            self._interrupt(orphan.run, orphan.since, self._started_at)
+            if orphan.run.job not in self.delayed_reports:
+                self._interrupt(orphan.run, orphan.since, self._started_at)
 
     def _interrupt(self, run: RunRecord, since: Instant, until: Instant) -> None:
         self._history.interrupt((run.job, run.election), run.nonce, (until - since) // MILLISECOND_NS)

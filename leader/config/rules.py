@@ -6,9 +6,10 @@ value. Checks that span several keys are in the section parsers.
 
 import errno
 import os
-import pwd
 import re
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from typing import TypeGuard
 
 from leader.base.durations import format_duration, parse_duration_ms
@@ -42,11 +43,14 @@ def describe_current_user() -> str:
 
     The agent may run as a different user than the administrator who reads the message.
     """
-    user = os.geteuid()
-    try:
-        return f"user {pwd.getpwuid(user).pw_name}"
-    except KeyError:
-        return f"user {user}"
+    uid = str(os.geteuid())
+    # A reload runs this in the agent's event loop, where `pwd` could wait for a directory server.
+    with suppress(OSError):
+        for line in Path("/etc/passwd").read_text(errors="replace").splitlines():
+            match line.split(":"):
+                case [user, _, number, *_] if number == uid:
+                    return f"user {user}"
+    return f"user {uid}"
 
 
 def unreadable_file_rule(error: OSError) -> str:

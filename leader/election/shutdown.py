@@ -127,12 +127,16 @@ async def drain(
         member.end_drain(state)
 
 
-@immutable
-class GuardOwner:
+class GuardOwner(Protocol):
     """The process that has opened a guard."""
 
-    uid: int
-    pid: int
+    @property
+    def user(self) -> str:
+        """The name of its user, or the ID while no name is known."""
+
+    @property
+    def pid(self) -> int:
+        """Its process ID."""
 
 
 @dataclass(slots=True, eq=False)

@@ -24,6 +24,8 @@ class JobRunLivenessEvidence:
     alive: Collection[str]
     recently_seen: Collection[str]
     is_cached: Callable[[RunRecord], bool]
+    delayed_jobs: Collection[str] = ()
+    """The jobs about which a local client's report is waiting for a user or group lookup."""
 
 
 class JobHistoryMaintainer:
@@ -89,7 +91,7 @@ class JobHistoryMaintainer:
 
     def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
         if run.node == self._node:
-            return run.nonce not in liveness.local_nonces
+            return run.nonce not in liveness.local_nonces and key[0] not in liveness.delayed_jobs
         # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.
         is_forgotten = not run.is_recorded_by_its_node and not liveness.is_cached(run.to_record(key))
         return self._leads(key[1]) and (is_forgotten or run.node not in liveness.recently_seen)

@@ -34,7 +34,7 @@ from leader.model.runs import JobKey, RunRecord, RunState
 from leader.model.view import ClusterView
 from leader.problems.job_problems import recent_lost_runs
 from leader.records.store import LOADING_MESSAGE, WRITE_TIMEOUT_S, SharedRecordStore
-from leader.server.peers import PeerCredentials, control_denial_reason, user_name
+from leader.server.peers import PeerCredentials, control_denial_reason
 
 MAX_USER_CHARS = 256
 CLOSE_TIMEOUT_S = 0.5
@@ -308,7 +308,7 @@ class JobManagementService:
 
 def _user(peer: PeerCredentials) -> str:
     """Return a client's user name, which unlike its ID is the same on all nodes."""
-    return printable(user_name(peer.uid), MAX_USER_CHARS)
+    return printable(peer.user, MAX_USER_CHARS)
 
 
 def _require_once(jobs: Sequence[JobStatus], action: str) -> None:

@@ -42,4 +42,5 @@ class JobHistoryUpkeep:
             alive=self._cluster.alive(),
             recently_seen=self._cluster.recently_seen(),
             is_cached=lambda run: self._runs.cache.find(run) is not None,
+            delayed_jobs=self._runs.delayed_reports,
         )

@@ -9,7 +9,6 @@ from leader.election.driver import ElectionDriver
 from leader.election.shutdown import GuardOwner
 from leader.model.services import ServiceReport
 from leader.problems.model import MAX_LISTED_NAMES
-from leader.server.peers import user_name
 
 
 @immutable
@@ -51,9 +50,7 @@ class RunningJobsSummary:
         run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
         parts = [f"{run} under `leader run` without --stop-on-drain"] if self.guarded else []
         if self.guarded and self.owners:
-            owners = (
-                f"user {user_name(each.uid)}, pid {each.pid}" for each in self.owners[:MAX_LISTED_NAMES]
-            )
+            owners = (f"user {each.user}, pid {each.pid}" for each in self.owners[:MAX_LISTED_NAMES])
             parts[0] += f" ({'; '.join(owners)})"
         parts += ["what ran before the agent's restart"] if self.is_returning else []
         parts += (f"job {job}" for job in self.jobs)

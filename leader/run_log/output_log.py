@@ -36,7 +36,6 @@ from leader.run_log.output_table import MAX_AGE_MS, OutputChunk, OutputClaim, Ou
 from leader.run_log.peers import MAX_ERROR_CHARS, PAGE_BYTES, Content
 from leader.run_log.recorder import JobHistories
 from leader.run_log.retention import last_trimmed_ms
-from leader.server.peers import user_name
 
 MAX_ATTEMPT = MAX_RETRIES + 1
 MAX_WAITING_UPLOADS = 32
@@ -113,7 +112,7 @@ class OutputLog:
 
     # Writing.
 
-    def on_claim(self, key: OutputKey, uid: int) -> bool:
+    def on_claim(self, key: OutputKey, user: str) -> bool:
         """Make a user the owner of a new run, and return whether its output is logged."""
         if not self._settings.is_output_logged or is_output_deleted(self._deletions, *key, clock.wall_ms()):
             return False
@@ -121,7 +120,7 @@ class OutputLog:
         # good, because only a logged run causes the next attempt to write.
         if len(self._claims) >= MAX_JOBS:
             del self._claims[next(iter(self._claims))]
-        self._claims.setdefault(key, OutputClaim(key, user_name(uid), clock.wall_ms()))
+        self._claims.setdefault(key, OutputClaim(key, user, clock.wall_ms()))
         self._has_pending.set()
         return True
 

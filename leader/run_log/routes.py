@@ -29,7 +29,7 @@ from leader.server.http import (
     json_response_in_steps,
     respond_in_slices,
 )
-from leader.server.peers import PeerCredentials, user_name
+from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
 from leader.server.router import FeatureRoutes
@@ -71,7 +71,7 @@ class RunLogRoutes:
             return self._permissions.deny(
                 request, f"output is for the job's user and the administrators; {denial}"
             )
-        return _defer(partial(handler, user_name(request.peer.uid)), request, job)
+        return _defer(partial(handler, request.peer.user), request, job)
 
     def _authorize_deletion(self, request: HttpRequest, job: str) -> HttpResponse:
         """Start a deletion if the client is an administrator."""

@@ -19,7 +19,6 @@ from leader.base.immutable import immutable
 from leader.base.paths import MAX_SOCKET_PATH_BYTES
 from leader.base.threads import start_with_signals_blocked
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
-from leader.server.peers import group_id
 
 BACKLOG = 4096
 """A backlog of 100 rejects 900 of 1,000 simultaneous clients. The kernel's own limit also applies."""
@@ -40,7 +39,9 @@ def make_socket_directory(path: Path) -> None:
         raise listen_error(path, error) from error
 
 
-def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: str = "") -> socket.socket:
+def bind_socket(
+    path: str | os.PathLike[str], mode: int = SOCKET_MODE, gid: int | None = None
+) -> socket.socket:
     """Create a listening Unix socket with the given mode and group, regardless of the umask.
 
     It is bound to a temporary path and renamed once it listens, so that clients never see it half ready. A
@@ -57,7 +58,7 @@ def bind_socket(path: str | os.PathLike[str], mode: int = SOCKET_MODE, group: st
     try:
         make_directory(target.parent)
         check_path_free(target)
-        return listen(temporary, target, mode, group)
+        return listen(temporary, target, mode, gid)
     except OSError as error:
         raise listen_error(target, error) from error
 
@@ -136,32 +137,31 @@ def _creation_mode(mode: int) -> Iterator[None]:
         os.umask(before)
 
 
-def set_permissions(path: Path, mode: int, group: str) -> None:
+def set_permissions(path: Path, mode: int, gid: int | None) -> None:
     """Set the socket's mode and, where possible, its group.
 
     Raises:
         OSError: there is no such file, or it is not ours.
     """
-    set_group(path, group)
+    set_group(path, gid)
     path.chmod(mode)
 
 
-def set_group(path: Path, group: str) -> None:
-    """Change a file's group, if the group exists and this user is permitted to."""
-    number = group_id(group)
-    if number is not None:
+def set_group(path: Path, gid: int | None) -> None:
+    """Change a file's group, if its ID is known and this user is permitted to."""
+    if gid is not None:
         with contextlib.suppress(PermissionError):
-            os.lchown(path, -1, number)
+            os.lchown(path, -1, gid)
 
 
-def listen(temporary: Path, target: Path, mode: int, group: str) -> socket.socket:
+def listen(temporary: Path, target: Path, mode: int, gid: int | None) -> socket.socket:
     """Create a listening Unix socket at `temporary`, then rename it to `target` once it is ready."""
     temporary.unlink(missing_ok=True)
     listening = socket.socket(socket.AF_UNIX)
     try:
         with _creation_mode(mode):
             listening.bind(str(temporary))
-        set_group(temporary, group)
+        set_group(temporary, gid)
         listening.listen(BACKLOG)
         temporary.rename(target)
     except OSError:

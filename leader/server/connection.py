@@ -43,7 +43,7 @@ class HttpConnectionCallbacks(Protocol):
     def mark_idle(self, connection: "HttpConnection") -> None:
         """Mark a connection as idle after a response."""
 
-    def respond(self, request: HttpRequest) -> HttpResponse:
+    def respond(self, connection: "HttpConnection", request: HttpRequest) -> HttpResponse:
         """Return the response to a request."""
 
     def admit(self, connection: "HttpConnection", response: HttpResponse) -> HttpResponse:
@@ -254,7 +254,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         method, target = self._request.method.decode("ascii"), self._request.target.decode("latin-1")
         has_origin = any(name == b"origin" for name, _ in self._request.headers)
         self._start_response(
-            self._owner.respond(HttpRequest(method, target, self._body, self.peer, has_origin))
+            self._owner.respond(self, HttpRequest(method, target, self._body, self.peer, has_origin))
         )
 
     def _start_response(self, response: HttpResponse) -> None:
@@ -272,6 +272,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         else:
             self._send(response)
             self._finish_response()
+
+    @property
+    def _is_deferred(self) -> bool:
+        return self._deferred is not None
 
     @property
     def _is_head(self) -> bool:
@@ -298,7 +302,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._is_paused = False
         self._owner.mark_idle(self)  # a stream needs another kind of slot
         self._start_response(response)  # pauses again if the client does not read
-        if self._has_eof:
+        if self._has_eof and not (response.outlasts_eof and self._is_deferred):
             self.close()
         self._advance()
 

@@ -70,6 +70,8 @@ class HttpResponse:
     """Whether `produce` continues after the client has shut down its side of the connection."""
     is_shareable: bool = False
     """Whether concurrent requests may share one result of an expensive `produce` call."""
+    needs_slot: bool = True
+    """If false, the connection counts as idle during `produce`, so it can time out or be evicted."""
     is_for_job: bool = False
     """Whether the stream or the wait uses a slot that is reserved for jobs, if the client may run jobs."""
     on_job_slots_full: Callable[[int], "HttpResponse"] | None = None

@@ -8,12 +8,18 @@ little more than a descriptor.
 import asyncio
 import socket
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import EventListener
+from leader.base.immutable import immutable
+from leader.base.logs import log
+from leader.base.scheduling import wait_for_event
+from leader.server.accounts import AccountDirectory, PeerAccount
 from leader.server.connection import HttpConnection
-from leader.server.http import HttpRequest, HttpResponse, Unsubscribe
+from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, Unsubscribe
 from leader.server.limits import (
     ClientId,
     ConnectionSlotsByClient,
@@ -74,6 +80,17 @@ LAST_REQUEST_TIMEOUT_S = 0.5
 FLUSH_TIMEOUT_S = 1.0
 """Time for clients to read their responses at shutdown."""
 
+SLOW_LOOKUP_S = 1.0
+"""The interval at which a request is reported while it waits for a lookup."""
+
+
+@immutable
+class RequestCallbacks:
+    """The functions to which a listener passes its requests."""
+
+    respond: Callable[[HttpRequest], HttpResponse]
+    on_slow_lookup: Callable[[HttpRequest], None]
+
 
 AcceptedConnection = HttpConnection | SocketAwaitingRequest
 
@@ -84,12 +101,15 @@ class HttpListener:
     def __init__(
         self,
         listening: socket.socket,
-        respond: Callable[[HttpRequest], HttpResponse],
+        callbacks: RequestCallbacks,
         limits: HttpServerLimits,
         privileges: ClientPrivileges,
+        accounts: AccountDirectory,
     ) -> None:
         self.limits = limits
-        self.respond = respond
+        self._callbacks = callbacks
+        self._accounts = accounts
+        self._after_lookup = asyncio.Lock()
         self.turns = FairRequestScheduler(limits.turn_ms)
         self.buffer = bytearray(limits.read_bytes)
         self._streams = EventStreamSubscriptions(limits)
@@ -182,11 +202,53 @@ class HttpListener:
         self._slots.release(connection)
         self._start_idle_timeout(connection)
 
+    def respond(self, connection: HttpConnection, request: HttpRequest) -> HttpResponse:
+        """Return the response to a request. It is deferred if it depends on a pending user or group lookup.
+
+        Anyone may read, so a read needs the lookups only for the choice of its slot. Waiting for them would
+        delay `is-leader`, and a hand-over would overlook a guard that is still waiting (rule R4). So a read
+        counts as unprivileged in the meantime, and waits only if it would then be refused.
+
+        A waiting request takes no slot. Its privileges are still unknown, and the quota of unprivileged
+        clients would refuse most of the jobs that one user starts together.
+        """
+        if request.peer is None:
+            return self._callbacks.respond(request)
+        account = PeerAccount(self._accounts, request.peer.uid)
+        connection.peer = replace(request.peer, account=account)
+        request = replace(request, peer=connection.peer)
+        if request.method in READ_METHODS:
+            response = self._callbacks.respond(request)
+            if response.is_for_job:
+                account.start_lookups()  # a drain names the user of a guard
+            if not (self._slots.exceeds_quota(connection.client_id, response) and account.start_lookups()):
+                return response
+        elif not account.start_lookups():
+            return self._callbacks.respond(request)
+        self._start_idle_timeout(connection)
+        produce = partial(self._respond_after_lookups, request, account)
+        return HttpResponse(200, produce=produce, outlasts_eof=True, needs_slot=False)
+
+    async def _respond_after_lookups(self, request: HttpRequest, account: PeerAccount) -> HttpResponse:
+        for done in account.start_lookups():
+            await wait_for_event(done, SLOW_LOOKUP_S)
+            if not done.is_set():
+                log.warning("a request waits for a slow lookup of its user or of [api] group")
+            while not done.is_set():
+                self._callbacks.on_slow_lookup(request)
+                await wait_for_event(done, SLOW_LOOKUP_S)
+        # Thousands of requests may have waited for one lookup, so let the event loop run between them.
+        async with self._after_lookup:
+            await asyncio.sleep(0)
+            return self._callbacks.respond(request)
+
     def admit(self, connection: HttpConnection, response: HttpResponse) -> HttpResponse:
         """Reserve a slot for a deferred or streaming response and return it, or return its replacement.
 
         A connection with a slot no longer counts as idle.
         """
+        if not response.needs_slot:
+            return response
         refusal = self._slots.reserve(connection, response)
         if refusal is not None:
             return refusal

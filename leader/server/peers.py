@@ -4,15 +4,17 @@ Any user who can open the socket may read; changes need permission.
 """
 
 import errno
-import grp
 import os
-import pwd
 import socket
 import struct
 from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from leader.base.immutable import immutable
 from leader.base.setting_commands import add_job_user_command
+
+if TYPE_CHECKING:
+    from leader.server.accounts import PeerAccount
 
 SO_PEERGROUPS = 59
 GROUPS_BYTES = 1024
@@ -29,6 +31,20 @@ class PeerCredentials:
     uid: int
     gid: int
     groups: frozenset[int]
+    account: "PeerAccount | None" = None
+    """Set by the server for each request. Its lookups are done before the handler of a POST route runs."""
+
+    @property
+    def user(self) -> str:
+        """The user's name, or the ID while no name is known."""
+        if self.uid == 0:
+            return "root"
+        return (self.account.user.value if self.account else None) or str(self.uid)
+
+    @property
+    def api_group_id(self) -> int | None:
+        """The ID of `[api] group`, or None while it is unknown."""
+        return self.account.api_group.value if self.account else None
 
 
 def peer_uid(sock: socket.socket) -> int | None:
@@ -75,12 +91,12 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
     """
     if peer is None:
         return "the caller cannot be identified: use the Unix socket"
-    if peer.uid in (0, os.geteuid()) or group_id(group) in peer.groups:
+    if peer.uid in (0, os.geteuid()) or peer.api_group_id in peer.groups:
         return ""
-    user = user_name(peer.uid)
+    user = peer.user
     # The package's group can read /etc/leader, so joining it grants more than these commands.
     warning = "that can also give it the Redis password"
-    return f"user {user} may not do this: use sudo; or {_how_to_join(user, group)} ({warning})"
+    return f"user {user} may not do this: use sudo; or {_how_to_join(peer, group)} ({warning})"
 
 
 def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:
@@ -91,32 +107,17 @@ def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collect
     forbidden = control_denial_reason(peer, group)
     if not forbidden or peer is None:
         return forbidden
-    user = user_name(peer.uid)
+    user = peer.user
     if user in users:
         return ""
     return (
         f"user {user} may not run jobs or services: add it to [jobs] users on each node with "
-        f"`{add_job_user_command(user)}`; or {_how_to_join(user, group)}"
+        f"`{add_job_user_command(user)}`; or {_how_to_join(peer, group)}"
     )
 
 
-def _how_to_join(user: str, group: str) -> str:
-    if group_id(group) is None:
+def _how_to_join(peer: PeerCredentials, group: str) -> str:
+    user = peer.user
+    if peer.api_group_id is None:
         return f"make the group {group} and put the user in: groupadd {group} && usermod -aG {group} {user}"
     return f"put it in the group {group}: usermod -aG {group} {user}"
-
-
-def group_id(name: str) -> int | None:
-    """Return a group's ID, or None if the group does not exist."""
-    try:
-        return grp.getgrnam(name).gr_gid
-    except KeyError:
-        return None
-
-
-def user_name(uid: int) -> str:
-    """Return a user's name, or the ID if it has none."""
-    try:
-        return pwd.getpwuid(uid).pw_name
-    except KeyError:
-        return str(uid)

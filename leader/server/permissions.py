@@ -3,6 +3,7 @@
 from leader.base.logs import log
 from leader.config.model import Config
 from leader.server import peers
+from leader.server.accounts import AccountDirectory
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 
@@ -12,6 +13,7 @@ class ApiPermissions:
 
     def __init__(self, config: Config) -> None:
         self._config = config
+        self.accounts = AccountDirectory(config.api.group)
 
     def control_denial_reason(self, peer: PeerCredentials | None) -> str:
         """Return why a client may not control the agent, or "" if it is allowed.

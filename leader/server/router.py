@@ -3,6 +3,9 @@
 In a path pattern, `{name}` matches one path segment, and `{name+}` one that is not empty. A handler receives
 the request, and these segments as keyword arguments. It must not block: if it has to wait, it returns a
 `deferred` response, and if its cost grows with the number of jobs, a `sliced` one.
+
+A route that depends on the client's user or permissions must use POST. Only then does the server wait for the
+lookups behind `request.peer`.
 """
 
 from collections.abc import Callable
@@ -48,6 +51,8 @@ class Route:
     Attributes:
         method_hint: Follows the path in the 405 response to any other method.
         tcp_denial_reason: If set, TCP clients get a 403 response with this reason.
+        on_slow_lookup: Called with the path's parameters, each second that a request waits for the lookup
+            of its user or group. The client's permission is still unknown.
     """
 
     feature: "FeatureRoutes"
@@ -57,6 +62,7 @@ class Route:
     method_hint: str
     cost: RouteCost = RouteCost.EXPENSIVE
     tcp_denial_reason: str = ""
+    on_slow_lookup: Callable[..., None] | None = None
 
     @cached_property
     def _segments(self) -> list[str]:
@@ -97,9 +103,17 @@ class FeatureRoutes:
         hint = "is read-only: use GET"
         self._routes.append(Route(self, pattern, handler, READ_METHODS, hint, cost, tcp_denial_reason))
 
-    def post(self, pattern: str, handler: Handler, *, reason: str = "changes state") -> None:
+    def post(
+        self,
+        pattern: str,
+        handler: Handler,
+        *,
+        reason: str = "changes state",
+        on_slow_lookup: Callable[..., None] | None = None,
+    ) -> None:
         """Register a route that requires POST for the given `reason`. The handler checks the permission."""
-        self._routes.append(Route(self, pattern, handler, ("POST",), f"{reason}: use POST"))
+        hint = f"{reason}: use POST"
+        self._routes.append(Route(self, pattern, handler, ("POST",), hint, on_slow_lookup=on_slow_lookup))
 
     def call(self, handler: Handler, request: HttpRequest, parameters: dict[str, str]) -> HttpResponse:
         """Run a handler in the feature's context, including its deferred part or its subscription."""
@@ -158,6 +172,12 @@ class Router:
             if (parameters := route.match(segments)) is not None:
                 return route, parameters
         return None, {}
+
+    def on_slow_lookup(self, request: HttpRequest) -> None:
+        """Tell a request's route that the request is still waiting for a user or group lookup."""
+        route, parameters = self.find(request.target)
+        if route is not None and route.on_slow_lookup is not None:
+            route.on_slow_lookup(**parameters)
 
     def respond(self, request: HttpRequest) -> HttpResponse:
         """Route a request and return its response."""

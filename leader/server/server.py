@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 
 from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response
 from leader.server.limits import TCP_LIMITS, HttpServerLimits
-from leader.server.listener import HttpListener
+from leader.server.listener import HttpListener, RequestCallbacks
 from leader.server.permissions import ApiPermissions
 from leader.server.router import Route, RouteCost, Router
 from leader.server.slots import ClientPrivileges
@@ -91,7 +91,8 @@ class ApiServer:
         limits: HttpServerLimits,
         privileges: ClientPrivileges,
     ) -> None:
-        listener = HttpListener(listening, respond, limits, privileges)
+        callbacks = RequestCallbacks(respond, self._router.on_slow_lookup)
+        listener = HttpListener(listening, callbacks, limits, privileges, self._permissions.accounts)
         self._listeners.append(listener)
         listener.start()
 

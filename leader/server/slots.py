@@ -97,6 +97,13 @@ class ResponseSlots:
         """The number of connections in the slots for jobs."""
         return len(self._streams.jobs.connections) + len(self._waiting.jobs.connections)
 
+    def exceeds_quota(self, client_id: ClientId, response: HttpResponse) -> bool:
+        """Return whether a response needs a slot that an unprivileged client would not get."""
+        if response.produce is None and response.subscribe is None:
+            return False
+        slots = self._waiting if response.produce is not None else self._streams
+        return bool(slots.exceeded_limit(client_id, is_exempt_from_quota=False))
+
     def reserve(self, connection: HttpConnection, response: HttpResponse) -> HttpResponse | None:
         """Reserve a slot for a response. If none is free, return the response to send instead."""
         slots = self._waiting if response.produce is not None else self._streams

@@ -194,7 +194,7 @@ class Host:
         while self.leaves:
             self.leaves.pop()()
 
-    def respond(self, request: HttpRequest) -> HttpResponse:
+    def respond(self, _connection: HttpConnection, request: HttpRequest) -> HttpResponse:
         return self.router.respond(request)
 
     def admit(self, _connection: HttpConnection, response: HttpResponse) -> HttpResponse:

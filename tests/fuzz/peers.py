@@ -84,7 +84,7 @@ async def _run(directory: Path, seeds: range) -> Counter[str]:
     try:
         async with log_nodes(directory, server) as (a, b):
             await a.recorder.add_copied(list(map(ExportedRun, runs)), [Period(1, 10**6)])
-            a.outputs.on_claim(KEY, 0)
+            a.outputs.on_claim(KEY, "root")
             await a.outputs.store(KEY, "root", OutputChunk(1, 0, b"text", "run"))
             for seed in seeds:
                 server.random = Random(seed)

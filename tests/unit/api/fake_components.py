@@ -52,6 +52,7 @@ from leader.problems.problem_rules import report_from_status
 from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardReport
 from leader.problems.verdict import Verdict
 from leader.run_log.routes import RunLogRoutes
+from leader.server.accounts import AccountDirectory
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
@@ -116,6 +117,7 @@ class FakePermissions:
     """`ApiPermissions` that deny everything while the source's `forbidden` holds a reason."""
 
     source: "FakeSource"
+    accounts: AccountDirectory = field(default_factory=lambda: AccountDirectory("root"))
 
     def control_denial_reason(self, _peer: PeerCredentials | None) -> str:
         return self.source.forbidden

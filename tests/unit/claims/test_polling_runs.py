@@ -40,6 +40,24 @@ async def test_polling_run_is_interrupted_only_after_its_polls_stop(
     assert not tracker.connection_limit_warning()
 
 
+async def test_run_is_interrupted_only_after_its_delayed_report_is_gone(
+    tracker: JobRunTracker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The runs of other jobs get no more time."""
+    now = clock.now_ns()
+    monkeypatch.setattr(clock, "now_ns", lambda: now)
+    tracker.add_local(RUN, now)
+    tracker.add_local(replace(RUN, job="other", nonce="other"), now)
+    for _ in range(20):
+        tracker.on_delayed_report(RUN.job)
+        now += SECOND_NS
+        tracker._check_runs()
+    assert [local.run for local in tracker._local_runs.values()] == [RUN]
+    now += RECONNECT_TIMEOUT_NS
+    tracker._check_runs()
+    assert not tracker._local_runs
+
+
 async def test_warning_ends_when_the_polling_run_gets_a_connection(tracker: JobRunTracker) -> None:
     """From then on, a disconnect counts as usual."""
     tracker.on_poll(RUN, LIMIT)

@@ -16,6 +16,7 @@ from leader.server.http import HttpRequest
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import Router
+from tests.support.accounts import identified_peer
 from tests.support.fake_server import fake_unix_server
 
 ACCEPTED = b'HTTP/1.1 200 OK\r\n\r\n{"reloading": true}\n'
@@ -27,14 +28,14 @@ def agent_socket(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LEADER_SOCKET", str(path))
 
 
-def test_member_of_the_api_group_may_not_reload() -> None:
+async def test_member_of_the_api_group_may_not_reload() -> None:
     """The refusal of a reload can quote a file that this user may not read."""
     config = from_document(
         {"cluster": "c", "api": {"group": "root"}, "quorum": {"instances": ["redis://web1"]}}, "test"
     )
     router, permissions = Router(()), ApiPermissions(config)
     register_reload_route(router.feature("reload"), lambda: pytest.fail("reloaded"), permissions)
-    member = PeerCredentials(pid=1, uid=os.geteuid() + 1, gid=0, groups=frozenset({0}))
+    member = await identified_peer(os.geteuid() + 1, gid=0, api_group="root")
     assert permissions.control_denial_reason(member) == ""
     for peer in (member, None):
         assert router.respond(HttpRequest("POST", "/v1/reload", b"{}", peer)).status == 403

@@ -119,7 +119,7 @@ async def test_output_is_fetched_through_another_server_and_only_for_its_user(tm
     servers = FakePubSubServer("first"), FakePubSubServer("second")
     async with log_nodes(tmp_path, *servers) as (a, b):
         del servers[0].channels["a"]
-        a.outputs.on_claim(KEY, 0)
+        a.outputs.on_claim(KEY, "root")
         await a.outputs.store(KEY, "root", OutputChunk(1, 0, b"abc", "run"))
         pages = [await b.service.read_output("a", request(user=user)) for user in ("root", None, "app")]
     assert [(page.state, page.data) for page in pages] == [("complete", "YWJj")] * 2 + [("denied", "")]
@@ -138,7 +138,7 @@ async def test_output_without_its_end_is_incomplete_once_the_guard_has_given_up(
 
         node.running.add(KEY.id)
         assert (await node.outputs.read(request())).state == "uploading"  # it is still being claimed
-        node.outputs.on_claim(KEY, 0)
+        node.outputs.on_claim(KEY, "root")
         now_ms += DAY_MS
         await node.outputs.store(KEY, "root", OutputChunk(2, 0, b"retry"))
         assert await states() == ["uploading", "running"]
@@ -160,7 +160,7 @@ async def test_missing_output_has_a_reason(tmp_path, monkeypatch):
         assert "gone is down" in (await b.service.read_output("gone", early)).reason
         assert "after 35 days" in (await b.service.read_output("a", request(started_ms=1))).reason
         monkeypatch.setattr(database, "MIN_FREE_MIB", 2**40)
-        a.outputs.on_claim(KEY, 0)
+        a.outputs.on_claim(KEY, "root")
         assert "MiB free" in (await b.service.read_output("a", early)).reason
         monkeypatch.setattr(database, "MIN_FREE_MIB", 0)
         monkeypatch.setattr(retention, "MAX_FILE_BYTES", 1)
@@ -172,10 +172,10 @@ async def test_logging_resumes_after_many_runs_on_a_low_disk(tmp_path, monkeypat
     async with log_nodes(tmp_path, names="a") as (node,):
         monkeypatch.setattr(database, "MIN_FREE_MIB", 2**40)
         for number in range(MAX_JOBS + 10):
-            node.outputs.on_claim(KEY._replace(id=f"early{number}"), 0)
+            node.outputs.on_claim(KEY._replace(id=f"early{number}"), "root")
         assert "MiB free" in (await node.service.read_output("a", request())).reason
         monkeypatch.setattr(database, "MIN_FREE_MIB", 0)
-        assert node.outputs.on_claim(KEY, 0)
+        assert node.outputs.on_claim(KEY, "root")
         assert await node.outputs.store(KEY, "root", OutputChunk(1, 0, b"abc", "run"))
         assert (await node.outputs.read(request())).data == "YWJj"
         assert (await node.outputs.read(request(id="early0"))).state == "absent"

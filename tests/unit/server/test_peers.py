@@ -16,6 +16,7 @@ from leader.server.peers import (
     control_denial_reason,
     read_peer_credentials,
 )
+from tests.support.accounts import identified_peer
 
 WITH_GROUPS = """
 import os, socket, sys
@@ -70,22 +71,24 @@ def test_peer_credentials_of_tcp_socket_raise_oserror() -> None:
         read_peer_credentials(sock)
 
 
-NOBODY = PeerCredentials(1, pwd.getpwnam("nobody").pw_uid, 65534, frozenset({65534}))
+NOBODY_UID = pwd.getpwnam("nobody").pw_uid
 
 
-def test_jobs_user_may_claim_but_not_control() -> None:
+async def test_jobs_user_may_claim_but_not_control() -> None:
     """Users match by name. The denial suggests the key first, then the group."""
-    assert claim_denial_reason(NOBODY, "games", ("www-data", "nobody")) == ""
-    assert control_denial_reason(NOBODY, "games") == (
+    nobody = await identified_peer(NOBODY_UID, 65534, "games")
+    assert claim_denial_reason(nobody, "games", ("www-data", "nobody")) == ""
+    assert control_denial_reason(nobody, "games") == (
         "user nobody may not do this: use sudo; or put it in the group games: "
         "usermod -aG games nobody (that can also give it the Redis password)"
     )
-    told = claim_denial_reason(NOBODY, "games", ("www-data",))
+    told = claim_denial_reason(nobody, "games", ("www-data",))
     assert told.index("add it to [jobs] users") < told.index("usermod -aG games nobody")
     assert claim_denial_reason(None, "games", ("nobody",)), "who is not known is nobody's user"
 
 
-def test_denial_suggests_groupadd_for_missing_group() -> None:
+async def test_denial_suggests_groupadd_for_missing_group() -> None:
     """The suggested command works as printed."""
-    told = control_denial_reason(NOBODY, "no-such-group")
+    nobody = await identified_peer(NOBODY_UID, 65534, "no-such-group")
+    told = control_denial_reason(nobody, "no-such-group")
     assert "groupadd no-such-group && usermod -aG no-such-group nobody" in told

@@ -1,0 +1,12 @@
+"""Credentials for tests that check permissions without a server."""
+
+from leader.server.accounts import AccountDirectory, PeerAccount
+from leader.server.peers import PeerCredentials
+
+
+async def identified_peer(uid: int, gid: int, api_group: str) -> PeerCredentials:
+    """Return a client's credentials as the handler of a POST route gets them."""
+    account = PeerAccount(AccountDirectory(api_group), uid)
+    for done in account.start_lookups():
+        await done.wait()
+    return PeerCredentials(1, uid, gid, frozenset({gid}), account)
