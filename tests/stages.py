@@ -56,6 +56,7 @@ EVERYDAY = [
     "virtual/test_leadership_history.py::test_history_distinguishes_*",
     "virtual/test_leadership_history.py::test_follower_outage_*",
     "virtual/test_job_alerts.py::test_failing_job_gets_one_alert_and_one_recovery",
+    "virtual/test_output_deletion.py::test_output_is_gone_everywhere_*",
     "virtual/test_mute.py::test_mute_survives_a_power_cut_*",
     "virtual/test_spare_leader.py::test_alert_outlasts_a_reboot_*",
     "virtual/test_safeguards.py::test_catch_up_is_off_while_*",

@@ -7,6 +7,7 @@ import pytest
 
 from leader.records.file import READ_CHUNK_BYTES, ReplicatedRecordDiskCopy
 from leader.records.model import SharedRecord
+from tests.support.polling import eventually
 
 
 def record(key: str, version: int = 1) -> SharedRecord:
@@ -84,3 +85,25 @@ async def test_write_error_is_reported_until_a_rewrite_saves_all_records(tmp_pat
     await file.flush()
     writer.cancel()
     assert (str(file.problem), path.read_text()) == ("", as_lines(*records))
+
+
+async def test_purge_drops_earlier_versions_even_if_a_rewrite_is_running(tmp_path: Path) -> None:
+    """That rewrite has taken its snapshot before the change."""
+    path, versions = tmp_path / "records", [record("key", 1), record("key", 2)]
+
+    def change() -> None:
+        file.add(versions[0])
+        file.purge()
+
+    def snapshot() -> list[SharedRecord]:
+        if len(versions) > 1:
+            asyncio.get_running_loop().call_soon(change)
+        return [versions.pop(0)]
+
+    file = ReplicatedRecordDiskCopy(path, snapshot)
+    file.purge()
+    list(file.load())
+    writer = asyncio.create_task(file.run())
+    await eventually(lambda: file.is_purged)
+    writer.cancel()
+    assert path.read_text() == as_lines(record("key", 2))
