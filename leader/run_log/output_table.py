@@ -201,4 +201,5 @@ def erase(db: Connection, deletions: OutputDeletions, now_ms: int, *, in_place: 
         db.executemany("DELETE FROM outputs WHERE number = ?", numbers)
         drop_empty_shares(db)
         db.executescript(f"VACUUM; PRAGMA application_id = {checksum}; PRAGMA journal_mode = WAL;")
+        db.execute("PRAGMA shrink_memory")  # the cache would keep the memory of the rebuild allocated
     db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
