@@ -16,7 +16,7 @@ from leader.api.run_reporting import (
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.errors import AgentUnreachable, suppress
-from leader.jobs.foreground import CTRL_C_EXIT_CODE, ForegroundJobRunner, JobExitStatus
+from leader.jobs.foreground import CTRL_C_EXIT_CODE, FORWARDED, ForegroundJobRunner, JobExitStatus
 from leader.jobs.processes import ignored_signals
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS, SignalPipe
 from leader.jobs.start import job_environment, print_error
@@ -144,13 +144,14 @@ class ClaimedJobRun:
         if self._log:
             relay = self._log.start_attempt()
         elif self._keeps_output:
-            relay = start_relay()
+            relay = start_relay(self._options)
         runner = ForegroundJobRunner(self._options.program, self._ignored_signals, *limits, self._connection)
         if relay is None:
             result = runner.run(self._command, self._environment, signals)
         else:
-            with relay:
-                result = runner.run(self._command, self._environment, signals)
+            # Signals stay caught while the relay waits for the last output, or the result would be lost.
+            with SignalPipe({*FORWARDED} - self._ignored_signals, signals) as caught, relay:
+                result = runner.run(self._command, self._environment, caught)
         return JobAttempt(result, runner, relay)
 
     def _wait_for_survivors(self, runner: ForegroundJobRunner) -> None:
@@ -237,7 +238,7 @@ def open_log(call: JobInvocation, term: int, options: JobRunOptions) -> "RunOutp
         return None
 
 
-def start_relay() -> "JobOutputRelay | None":
+def start_relay(options: JobRunOptions) -> "JobOutputRelay | None":
     """Start the helper process that forwards and records the job's output.
 
     Return None if the output goes to a terminal or the helper cannot be started.
@@ -248,7 +249,7 @@ def start_relay() -> "JobOutputRelay | None":
     try:
         from leader.jobs.output_relay import JobOutputRelay  # noqa: PLC0415 - only keep_output needs it
 
-        return JobOutputRelay()
+        return JobOutputRelay(stdout_may_be_data=options.stdout_may_be_data)
     except (OSError, ImportError):  # an upgrade may be replacing the files
         return None
 

@@ -12,7 +12,7 @@ from leader.api.claims import JobInvocation, RequestFields
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
 from leader.errors import suppress
-from leader.jobs.output_relay import JobOutputRelay, is_marked_as_cron_output, upload_without_relay
+from leader.jobs.output_relay import JobOutputRelay, message_streams, upload_without_relay
 from leader.jobs.output_upload import END_MARKERS, EXIT_TIMEOUT_S, OutputChunkSender, OutputUpload
 from leader.model.output_chunks import OutputEnd, UnloggedOutput
 
@@ -24,6 +24,7 @@ class RunOutputLog:
         """Choose the streams to log; `program` prefixes messages."""
         self._call, self._term, self._program = call, term, program
         self._streams, self._unlogged = select_streams(stdout_may_be_data=stdout_may_be_data)
+        self._stdout_may_be_data = stdout_may_be_data
         self._attempt = 0
         self._control: _socket.socket | None = None
         """The connection to the current attempt's upload, if that has started."""
@@ -39,7 +40,7 @@ class RunOutputLog:
             self._control, upload_end = _socket.socketpair()
             upload = OutputUpload(self._create_sender(), self._streams, upload_end, previous)
             if self._unlogged != UnloggedOutput.TERMINAL:
-                return JobOutputRelay(upload=upload)
+                return JobOutputRelay(upload=upload, stdout_may_be_data=self._stdout_may_be_data)
             upload_without_relay(upload)
         except OSError as error:
             if self._control is not None:
@@ -93,11 +94,8 @@ def select_streams(*, stdout_may_be_data: bool) -> tuple[set[int], str]:
     # Behind the relay, the job would write to a pipe and lose its terminal.
     if os.isatty(1) or os.isatty(2):
         return set(), UnloggedOutput.TERMINAL
-    streams = {descriptor for descriptor in (1, 2) if not _is_named_file(descriptor)}
-    # Nobody mixes data with error messages, so a shared destination is a log.
-    is_shared = os.path.sameopenfile(1, 2) or (is_marked_as_cron_output(1) and is_marked_as_cron_output(2))
-    if stdout_may_be_data and not is_shared:
-        streams.discard(1)
+    candidates = message_streams(stdout_may_be_data=stdout_may_be_data)
+    streams = {descriptor for descriptor in candidates if not _is_named_file(descriptor)}
     return streams, "" if streams == {1, 2} else UnloggedOutput.REDIRECTED
 
 

@@ -2,6 +2,10 @@
 
 Only the reader of the output can block a job: the upload to the agent's log has its own thread. The relay is
 no descendant of the job's supervisor and lives until end of file, so background processes get no SIGPIPE.
+
+A job's output does not always end with its command. After `exec > >(add-timestamps)`, the filter prints the
+last lines a moment later. Waiting for end of file would catch them, but a daemon that the job leaves behind
+never closes the pipe. So the relay waits for end of file with a timeout.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -15,7 +19,10 @@ import termios
 from _collections_abc import Callable
 from time import sleep
 
+from leader.base.clock import now_ns
+from leader.base.durations import SECOND_NS
 from leader.errors import suppress
+from leader.jobs.signal_pipe import remaining_ms
 from leader.model.gap import MAX_OUTPUT_BYTES
 
 TYPE_CHECKING = False
@@ -30,6 +37,10 @@ BATCH_BYTES, BATCH_DELAY_S = 2**17, 0.0002
 """After a smaller transfer the relay pauses, so that it does not wake for every write."""
 DRAIN_TIMEOUT_MS = 5_000
 """How long a stalled reader may delay the report of a job's result."""
+EOF_TIMEOUT_NS = SECOND_NS
+"""How long after the command's end the output of its other processes is still part of the run."""
+TIMEOUT_MARK_NS = 2 * SECOND_NS
+"""How long outer relays see that this one has timed out. It covers the guard's report and exit."""
 OutputFilter = Callable[[bytes], bytes]
 
 
@@ -37,11 +48,16 @@ class JobOutputRelay:
     """A handle on the helper process that forwards a job's stdout and stderr and keeps their last bytes."""
 
     def __init__(
-        self, terminal_filter: OutputFilter | None = None, upload: "OutputUpload | None" = None
+        self,
+        terminal_filter: OutputFilter | None = None,
+        upload: "OutputUpload | None" = None,
+        *,
+        stdout_may_be_data: bool = False,
     ) -> None:
         """Start the relay; `terminal_filter` converts the output that goes to a terminal.
 
         An `upload` moves to the relay's process, and is closed in this one.
+        With `stdout_may_be_data`, the tail omits stdout unless it goes where stderr goes.
 
         Raises:
             OSError: the system is out of processes or file descriptors.
@@ -51,6 +67,7 @@ class JobOutputRelay:
         """The error that made the relay discard output, or 0."""
         # Streams with one destination, as under cron, share a pipe to keep their order.
         destinations = (1,) if os.path.sameopenfile(1, 2) else (1, 2)
+        kept = message_streams(stdout_may_be_data=stdout_may_be_data)
         relay_ends: list[int] = []
         own_ends: list[int] = []
         try:
@@ -62,7 +79,7 @@ class JobOutputRelay:
                 _ForwardedOutputPipe(reading, destination, terminal_filter)
                 for (reading, _), destination in zip(pipes, destinations, strict=True)
             ]
-            _run_detached(lambda: _relay(streams, request, response, upload))
+            _run_detached(lambda: _relay(streams, kept, request, response, upload))
             own_ends.clear()
         finally:
             for descriptor in relay_ends + own_ends:
@@ -103,7 +120,14 @@ class JobOutputRelay:
                 self.write_errno, self.tail = response[0], response[1:]
 
 
-def is_marked_as_cron_output(descriptor: int) -> bool:
+def message_streams(*, stdout_may_be_data: bool) -> set[int]:
+    """Return the descriptors whose output may be stored, because it is no data such as a database dump."""
+    # Nobody mixes data with error messages, so a shared destination is a log.
+    is_shared = os.path.sameopenfile(1, 2) or (_is_marked_as_cron_output(1) and _is_marked_as_cron_output(2))
+    return {2} if stdout_may_be_data and not is_shared else {1, 2}
+
+
+def _is_marked_as_cron_output(descriptor: int) -> bool:
     """Return whether a stream has the mark of `JobOutputRelay.mark_as_cron_output`."""
     return bool(os.fstat(descriptor).st_mode & stat.S_ISVTX)
 
@@ -133,20 +157,24 @@ class _ForwardedOutputPipe:
         self.is_open = True
         self.write_errno = 0
         self.destination = destination
+        self.tail: bytearray | None = None
+        self.log: OutputBuffer | None = None
+        self._writes_to_pipe = stat.S_ISFIFO(os.fstat(destination).st_mode)
         self._filter = terminal_filter if os.isatty(destination) else None
         # Unlike write, splice does not lock a file's offset, which other processes may share.
-        self._can_splice = sys.platform == "linux" and stat.S_ISFIFO(os.fstat(destination).st_mode)
+        self._can_splice = sys.platform == "linux" and self._writes_to_pipe
         self._total_bytes = 0
 
-    def forward(self, tail: bytearray, log: "OutputBuffer | None") -> int:
+    def forward(self) -> int:
         """Forward the data in the pipe, add it to `tail` and `log`, and return the number of bytes."""
         size = int.from_bytes(fcntl.ioctl(self.source, termios.FIONREAD, bytes(4)), sys.byteorder)
-        spliced = self._splice(log.skippable_bytes(size) if log else size - TAIL_BYTES)
+        spliced = self._splice(self.log.skippable_bytes(size) if self.log else size - TAIL_BYTES)
         data = os.read(self.source, size - spliced)
-        if log:
-            log.append(data, spliced)
-        tail += data[-TAIL_BYTES:]
-        del tail[:-TAIL_BYTES]
+        if self.log:
+            self.log.append(data, spliced)
+        if self.tail is not None:
+            self.tail += data[-TAIL_BYTES:]
+            del self.tail[:-TAIL_BYTES]
         if self._total_bytes < PIPE_BYTES <= self._total_bytes + size:
             self._enlarge_pipes()
         self._total_bytes += size
@@ -161,6 +189,25 @@ class _ForwardedOutputPipe:
             os.close(self.source)
             os.close(self.destination)
         return size
+
+    def set_timeout_mark(self, *, is_set: bool) -> None:
+        """Show an outer relay whether this one has just given up waiting for end of file.
+
+        Relays nest under `leader job run`, and when a guarded script calls another guard. One daemon then
+        keeps all their pipes open, and each relay would add its timeout. The mark is an advisory lock on the
+        pipe between them, which unlike a mode bit also works for another user.
+        """
+        if self.is_open and self._writes_to_pipe:
+            with suppress(OSError):
+                os.lockf(self.destination, os.F_TLOCK if is_set else os.F_ULOCK, 0)
+
+    def has_timeout_mark(self) -> bool:
+        """Return whether an inner relay has just given up waiting for end of file."""
+        try:
+            os.lockf(self.source, os.F_TEST, 0)
+        except OSError as error:
+            return error.errno in (errno.EACCES, errno.EAGAIN)
+        return False
 
     def _splice(self, size: int) -> int:
         """Forward up to `size` bytes with the zero-copy `splice` system call, and return the number moved.
@@ -180,40 +227,70 @@ class _ForwardedOutputPipe:
 
 
 def _relay(
-    streams: list[_ForwardedOutputPipe], request: int, response: int, upload: "OutputUpload | None"
+    streams: list[_ForwardedOutputPipe],
+    kept: set[int],
+    request: int,
+    response: int,
+    upload: "OutputUpload | None",
 ) -> None:
     """Forward a job's output streams until they are all closed.
 
     The process that runs the job writes to the `request` pipe when the job ends. The reply on the
-    `response` pipe holds the number of any write error, followed by the last bytes of the output.
+    `response` pipe holds the number of any write error, followed by the last bytes of the output
+    that went to the descriptors `kept`.
     """
     ends = {end for stream in streams for end in (stream.source, stream.destination)}
     sockets = [sock.fileno() for sock in upload.sockets] if upload else []
     _close_all_except({request, response, *ends, *sockets})
-    logs = {}
+    tail = bytearray()
+    for stream in streams:
+        stream.tail = tail if stream.destination in kept else None
+        stream.log = upload.buffer if upload and stream.destination in upload.streams else None
     if upload:
-        logs = dict.fromkeys(upload.streams, upload.buffer)
         upload.start()
-    tail, requests = bytearray(), [request]
-    while watched := [stream.source for stream in streams if stream.is_open] + requests:
-        ready = _poll(watched, select.POLLIN)
-        if request in ready:
-            ready = _poll(watched, select.POLLIN, 0)  # includes everything written before the request
-        size = sum(
-            stream.forward(tail, logs.get(stream.destination)) for stream in streams if stream.source in ready
-        )
-        if request in ready:
-            if upload:
-                logs.clear()  # the later output of background processes is not part of the run
-                upload.is_drained = True
-            with suppress(BrokenPipeError):
-                _write_all(response, bytes([max(stream.write_errno for stream in streams)]) + tail)
-            os.close(response)
-            requests = []
-        elif 0 < size < BATCH_BYTES:
-            sleep(BATCH_DELAY_S)
+    while request not in _forward_ready(streams, request=request):
+        pass
+
+    awaited = [stream for stream in streams if stream.is_open and not stream.has_timeout_mark()]
+    _forward_until_eof(streams, awaited, EOF_TIMEOUT_NS)
+    _forward_ready(streams, timeout_ms=0)  # a slow reader may have blocked the relay beyond the timeout
+    for stream in streams:
+        stream.log = None  # the later output of background processes is not part of the run
+        stream.set_timeout_mark(is_set=True)
+    if upload:
+        upload.is_drained = True
+    with suppress(BrokenPipeError):
+        _write_all(response, bytes([max(stream.write_errno for stream in streams)]) + tail)
+    os.close(response)
+
+    # An outer script may go on for hours, and its own last lines then need the wait.
+    _forward_until_eof(streams, streams, TIMEOUT_MARK_NS)
+    for stream in streams:
+        stream.set_timeout_mark(is_set=False)
+    while any(stream.is_open for stream in streams):
+        _forward_ready(streams)
     if upload:
         upload.join()
+
+
+def _forward_until_eof(
+    streams: list[_ForwardedOutputPipe], awaited: list[_ForwardedOutputPipe], timeout_ns: int
+) -> None:
+    """Forward all streams until the `awaited` ones are closed, or until the timeout."""
+    deadline_ns = now_ns() + timeout_ns
+    while now_ns() < deadline_ns and any(stream.is_open for stream in awaited):
+        _forward_ready(streams, remaining_ms(deadline_ns))
+
+
+def _forward_ready(
+    streams: list[_ForwardedOutputPipe], timeout_ms: int | None = None, request: int | None = None
+) -> set[int]:
+    """Wait for output or for a `request`, forward the output, and return the descriptors that were ready."""
+    watched = [stream.source for stream in streams if stream.is_open]
+    ready = _poll(watched if request is None else [*watched, request], select.POLLIN, timeout_ms)
+    if 0 < sum(stream.forward() for stream in streams if stream.source in ready) < BATCH_BYTES:
+        sleep(BATCH_DELAY_S)
+    return ready
 
 
 def _run_detached(function: Callable[[], None]) -> None:

@@ -19,6 +19,14 @@ from tests.support.polling import WAIT_TIMEOUT_S
 ONCE = f"{shlex.quote(sys.executable)} -m leader once report"
 CRONTAB_SHELL = f"{shlex.quote(sys.executable)} -c 'from leader.__main__ import shell; shell()'"
 BOTH_STREAMS = "-c 'echo out; echo err >&2'"
+WITHOUT_EOF_TIMEOUT = """
+import runpy
+from leader.jobs import output_relay
+
+output_relay.EOF_TIMEOUT_NS = 10**12
+runpy.run_module("leader", run_name="__main__")
+"""
+ONCE_WITHOUT_EOF_TIMEOUT = sys.executable, "-c", WITHOUT_EOF_TIMEOUT, "once", "report", "--"
 MANUAL_RUN = """
 import os, sys
 from leader.jobs.output_relay import JobOutputRelay
@@ -88,18 +96,41 @@ def test_output_to_crons_unlinked_file_is_logged(agent):
 @pytest.mark.parametrize(("redirection", "logged"), [("", {b"out", b"err"}), ("| cat", {b"err"})])
 def test_manual_run_with_two_pipes_logs_the_same_streams_as_under_cron(agent, redirection, logged):
     """As in `leader job run report | less`."""
-    run(
-        agent,
-        shlex.join([sys.executable, "-c", MANUAL_RUN, f"{ONCE} {BOTH_STREAMS} {redirection}"]),
-        stderr=PIPE,
-    )
-    assert set(agent.output().split()) == logged
+    line = f"{ONCE} -c 'echo out; echo err >&2; exit 3' {redirection}"
+    run(agent, shlex.join([sys.executable, "-c", MANUAL_RUN, line]), stderr=PIPE)
+    assert set(agent.output().split()) == set(agent.results[0]["output"].split()) == logged
 
 
-def test_failure_tail_includes_an_unlogged_stream(agent):
-    """The choice of streams applies only to the log."""
-    run(agent, f"{ONCE} -c 'echo out; exit 3' >file")
-    assert (agent.output(), agent.results[0]["output"]) == (b"", b"out\n")
+@pytest.mark.parametrize("logs_output", [True, False])
+@pytest.mark.parametrize(
+    ("guard", "redirection", "kept"),
+    [
+        (ONCE, ">file", {b"err"}),
+        (ONCE, "2>file | cat", {b"err"}),
+        (ONCE, ">>file 2>&1", {b"out", b"err"}),
+        (CRONTAB_SHELL, "| cat", {b"out", b"err"}),
+    ],
+    ids=lambda value: {ONCE: "once", CRONTAB_SHELL: "leader-once"}.get(str(value)),
+)
+def test_last_failure_omits_stdout_that_may_be_data(agent, guard, redirection, kept, logs_output):
+    """Unlike the log, it includes messages that go to a file."""
+    agent.logs_output = logs_output
+    run(agent, f"{guard} -c 'echo out; echo err >&2; exit 3' {redirection}")
+    assert set(agent.results[0]["output"].split()) == kept
+
+
+def test_log_and_last_failure_include_the_last_lines_of_a_filter(agent):
+    """The filter prints only after the script has exited."""
+    script = "exec > >(sleep 0.3; sort) 2>&1; echo FATAL; exit 3"
+    run(agent, shlex.join([*ONCE_WITHOUT_EOF_TIMEOUT, "bash", "-c", script]))
+    assert agent.output() == agent.results[0]["output"] == b"FATAL\n"
+
+
+def test_result_is_reported_after_a_signal_during_the_wait_for_a_filter(agent):
+    """The guard catches it. Its supervisor is a zombie by then, which has no command line."""
+    script = "(while grep -qs . /proc/$PPID/cmdline; do sleep 0.05; done; sleep 0.3; kill $0) & exit 3"
+    run(agent, f"exec {shlex.join([*ONCE_WITHOUT_EOF_TIMEOUT, 'sh', '-c', script])} $$")
+    assert [result["code"] for result in agent.results] == [3]
 
 
 def test_long_output_is_forwarded_whole_and_logged_with_exact_positions(agent):

@@ -201,7 +201,7 @@ class _OutputRelay:
 
     write_errno, tail = 0, None
 
-    def __init__(self, _terminal_filter=None, upload=None) -> None:
+    def __init__(self, _terminal_filter=None, upload=None, **_) -> None:
         self._process, self._upload = current_process(), upload
         if upload:
             uploader = self._process.spawn(self._run_upload)
