@@ -247,9 +247,9 @@ def start_relay(options: JobRunOptions) -> "JobOutputRelay | None":
     if os.isatty(1) or os.isatty(2):
         return None
     try:
-        from leader.jobs.output_relay import JobOutputRelay  # noqa: PLC0415 - only keep_output needs it
+        from leader.jobs.output_relay import JobOutputRelay, message_streams  # noqa: PLC0415 - optional
 
-        return JobOutputRelay(stdout_may_be_data=options.stdout_may_be_data)
+        return JobOutputRelay(tail_streams=message_streams(stdout_may_be_data=options.stdout_may_be_data))
     except (OSError, ImportError):  # an upgrade may be replacing the files
         return None
 

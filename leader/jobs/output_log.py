@@ -24,7 +24,7 @@ class RunOutputLog:
         """Choose the streams to log; `program` prefixes messages."""
         self._call, self._term, self._program = call, term, program
         self._streams, self._unlogged = select_streams(stdout_may_be_data=stdout_may_be_data)
-        self._stdout_may_be_data = stdout_may_be_data
+        self._tail_streams = message_streams(stdout_may_be_data=stdout_may_be_data)
         self._attempt = 0
         self._control: _socket.socket | None = None
         """The connection to the current attempt's upload, if that has started."""
@@ -40,7 +40,7 @@ class RunOutputLog:
             self._control, upload_end = _socket.socketpair()
             upload = OutputUpload(self._create_sender(), self._streams, upload_end, previous)
             if self._unlogged != UnloggedOutput.TERMINAL:
-                return JobOutputRelay(upload=upload, stdout_may_be_data=self._stdout_may_be_data)
+                return JobOutputRelay(upload=upload, tail_streams=self._tail_streams)
             upload_without_relay(upload)
         except OSError as error:
             if self._control is not None:

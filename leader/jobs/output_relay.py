@@ -6,6 +6,9 @@ no descendant of the job's supervisor and lives until end of file, so background
 A job's output does not always end with its command. After `exec > >(add-timestamps)`, the filter prints the
 last lines a moment later. Waiting for end of file would catch them, but a daemon that the job leaves behind
 never closes the pipe. So the relay waits for end of file with a timeout.
+
+A guard that was waiting during an upgrade loads this module beside its own older ones. So import only names
+that the two previous releases have.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -16,11 +19,10 @@ import select
 import stat
 import sys
 import termios
-from _collections_abc import Callable
+from _collections_abc import Callable, Container
 from time import sleep
 
 from leader.base.clock import now_ns
-from leader.base.durations import SECOND_NS
 from leader.errors import suppress
 from leader.jobs.signal_pipe import remaining_ms
 from leader.model.gap import MAX_OUTPUT_BYTES
@@ -37,11 +39,12 @@ BATCH_BYTES, BATCH_DELAY_S = 2**17, 0.0002
 """After a smaller transfer the relay pauses, so that it does not wake for every write."""
 DRAIN_TIMEOUT_MS = 5_000
 """How long a stalled reader may delay the report of a job's result."""
-EOF_TIMEOUT_NS = SECOND_NS
+EOF_TIMEOUT_NS = 1_000_000_000
 """How long after the command's end the output of its other processes is still part of the run."""
-TIMEOUT_MARK_NS = 2 * SECOND_NS
+TIMEOUT_MARK_NS = 2_000_000_000
 """How long outer relays see that this one has timed out. It covers the guard's report and exit."""
 OutputFilter = Callable[[bytes], bytes]
+"""Converts each chunk of output. The chunk at end of file is empty."""
 
 
 class JobOutputRelay:
@@ -51,13 +54,12 @@ class JobOutputRelay:
         self,
         terminal_filter: OutputFilter | None = None,
         upload: "OutputUpload | None" = None,
-        *,
-        stdout_may_be_data: bool = False,
+        tail_streams: Container[int] = (1, 2),
     ) -> None:
         """Start the relay; `terminal_filter` converts the output that goes to a terminal.
 
         An `upload` moves to the relay's process, and is closed in this one.
-        With `stdout_may_be_data`, the tail omits stdout unless it goes where stderr goes.
+        The tail has only the output that goes to the descriptors `tail_streams`.
 
         Raises:
             OSError: the system is out of processes or file descriptors.
@@ -67,7 +69,6 @@ class JobOutputRelay:
         """The error that made the relay discard output, or 0."""
         # Streams with one destination, as under cron, share a pipe to keep their order.
         destinations = (1,) if os.path.sameopenfile(1, 2) else (1, 2)
-        kept = message_streams(stdout_may_be_data=stdout_may_be_data)
         relay_ends: list[int] = []
         own_ends: list[int] = []
         try:
@@ -79,7 +80,7 @@ class JobOutputRelay:
                 _ForwardedOutputPipe(reading, destination, terminal_filter)
                 for (reading, _), destination in zip(pipes, destinations, strict=True)
             ]
-            _run_detached(lambda: _relay(streams, kept, request, response, upload))
+            _run_detached(lambda: _relay(streams, tail_streams, request, response, upload))
             own_ends.clear()
         finally:
             for descriptor in relay_ends + own_ends:
@@ -228,7 +229,7 @@ class _ForwardedOutputPipe:
 
 def _relay(
     streams: list[_ForwardedOutputPipe],
-    kept: set[int],
+    tail_streams: Container[int],
     request: int,
     response: int,
     upload: "OutputUpload | None",
@@ -237,14 +238,14 @@ def _relay(
 
     The process that runs the job writes to the `request` pipe when the job ends. The reply on the
     `response` pipe holds the number of any write error, followed by the last bytes of the output
-    that went to the descriptors `kept`.
+    that went to the descriptors `tail_streams`.
     """
     ends = {end for stream in streams for end in (stream.source, stream.destination)}
     sockets = [sock.fileno() for sock in upload.sockets] if upload else []
     _close_all_except({request, response, *ends, *sockets})
     tail = bytearray()
     for stream in streams:
-        stream.tail = tail if stream.destination in kept else None
+        stream.tail = tail if stream.destination in tail_streams else None
         stream.log = upload.buffer if upload and stream.destination in upload.streams else None
     if upload:
         upload.start()

@@ -96,7 +96,7 @@ def test_full_disk_fails_run_without_stopping_job(node: Node) -> None:
 
 def test_killed_supervisor_loses_no_output(node: Node) -> None:
     """The job's whole process tree is killed then, and the relay is not part of it."""
-    with start(node, "stopped", "echo before; read _; kill -9 $PPID; sleep 60") as process:
+    with start(node, "stopped", "echo before; read _; kill -9 $PPID; sleep 60", stderr=STDOUT) as process:
         assert process.stdout.readline() == b"before\n"
         process.communicate()
     assert operate(node, "stopped", "logs")["text"].startswith("before\nleader once: the command was stopped")

@@ -94,7 +94,7 @@ def hand_over(cluster: Cluster, successor: Node) -> None:
 
 def create_records(node: Node) -> None:
     """Leave a failed job with output, a job within its gap and a disabled job."""
-    output_of(node, "once", "backup", "-c", "echo no such table; exit 3", code=3)
+    output_of(node, "once", "backup", "-c", "echo no such table >&2; exit 3", code=3)
     output_of(node, "once", "daily", "--gap", "24h", "--", "true")
     output_of(node, "job", "disable", "backup", "--reason", "under repair")
 

@@ -84,7 +84,7 @@ def test_old_node_reads_a_logging_nodes_failure_and_sees_equal_settings(cluster:
     """It cannot set `log_output`, so that difference must raise no alert."""
     old, new = cluster.nodes["old"], cluster.nodes["new"]
     hand_over(cluster, new)
-    output_of(new, "once", "backup", "-c", "echo no such table; exit 3", code=3)
+    output_of(new, "once", "backup", "-c", "echo no such table >&2; exit 3", code=3)
     until(lambda: old.run("job", "logs", "backup").output == "no such table\n", "the output arrives")
     first, second = (node["settings_digest"] for node in request(old, "/v1/inventory")[1]["nodes"])
     assert first == second is not None

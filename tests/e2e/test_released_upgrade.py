@@ -44,7 +44,7 @@ def test_upgrade_keeps_the_leadership_and_waiting_and_running_jobs(tmp_path: Pat
                 running.append(leader.begin("once", f"running-{name}", *options, "--", "sh", "-c", job))
                 until((tmp_path / name).exists, "the job runs")
                 call = ("once", f"waiting-{name}", *options, "--gap", "4m", "--wait", "2m")
-                waiting.append(follower.begin(*call, "--", "sh", "-c", "echo upgraded; exit 3"))
+                waiting.append(follower.begin(*call, "--", "sh", "-c", "echo upgraded >&2; exit 3"))
             until(lambda: all(map(is_connected, waiting)), "the calls on the follower wait")
 
             pip = [sys.executable, "-m", "pip", "--python", release.python, "install"]

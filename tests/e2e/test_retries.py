@@ -56,9 +56,9 @@ def finished_status(node: Node, job: str) -> dict[str, Any]:
 
 def test_job_that_fails_every_attempt_keeps_last_output(leader: Node) -> None:
     """The last attempt's exit code is the run's."""
-    line = "echo attempt $LEADER_ATTEMPT; exit $((10 + LEADER_ATTEMPT))"
+    line = "echo attempt $LEADER_ATTEMPT >&2; exit $((10 + LEADER_ATTEMPT))"
     result = leader.run("once", "broken", "--retries", "2", "--retry-delay", "0", "-c", line)
-    assert (result.code, result.output) == (13, "attempt 1\nattempt 2\nattempt 3\n")
+    assert (result.code, result.stderr) == (13, "attempt 1\nattempt 2\nattempt 3\n")
     assert operate(leader, "broken", "logs")["text"] == "attempt 3\n"
     assert finished_status(leader, "broken")["failure"]["code"] == 13
 

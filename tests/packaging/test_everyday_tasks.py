@@ -83,7 +83,7 @@ def test_alert_has_the_output_of_the_failed_job(node: Machine) -> None:
     node.wait_for_log("receiver", "listening")
     node.do(script_of("Output in an alert").replace(EXAMPLE_SERVER, LOCAL_SERVER))
     node.do("leader config test-alert")
-    assert node.run("leader once accounts -c 'echo no such table; exit 3'").code == 3
+    assert node.run("leader once accounts -c 'echo no such table >&2; exit 3'").code == 3
     node.wait_for("leader", lambda: "no such table" in node.log("receiver"), "the alert arrives", 240)
 
 

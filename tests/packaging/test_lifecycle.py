@@ -149,7 +149,7 @@ def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
     install(host, released)
     host.do("leader setup 10.0.0.11 && systemctl enable --now leader-contend@default")
     wait_for_leader(host, VERSIONS[commit])
-    assert host.run("leader once backup -c 'echo no such table; exit 3'").code == 3
+    assert host.run("leader once backup -c 'echo no such table >&2; exit 3'").code == 3
     host.do("leader job disable backup")
     before = term(host), host.shown("leader-redis", "MainPID")
 
