@@ -69,6 +69,16 @@ async def test_enter_opens_a_logged_run_and_escape_goes_back() -> None:
     assert agent.opened_runs == ["old-run"]
 
 
+async def test_job_dialog_shows_the_runs_of_the_selected_election() -> None:
+    """Another election has a job of the same name, which comes first in the agent's response."""
+    other = replace(SCHEDULED, job="send-mails", election="batch", runs=(OLD,))
+    async with top(agent_with(replace(JOBS, jobs=(other, JOBS.jobs[-1])))) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press("enter")
+        await shows(pilot, "STARTED", "07:51:09 UTC  failed")
+        assert "old-run" not in screen(pilot)
+
+
 async def test_output_follows_its_end_unless_the_user_has_scrolled_up() -> None:
     """End resumes following."""
     agent = agent_with()
