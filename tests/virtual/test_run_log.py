@@ -54,7 +54,7 @@ def test_follower_lists_more_runs_than_the_history_holds(cluster):
     assert [row.split()[2:4] for row in rows] == [["burst", "done"]] * 14 + [["burst", "failed"]]
     assert [run["code"] for run in listing(follower, "--failed --since 2d")["runs"]] == [3]
     assert len(ids(follower, "--on 2026-01-14")) == 15
-    assert ids(follower, "--on 2026-01-13") == []
+    assert ids(follower, "--on yesterday") == []
     assert "older runs are not shown" in follower.output_of("leader job runs --limit 14")
     assert "older runs are not shown" not in follower.output_of("leader job runs --limit 15")
     assert not inner_gaps(follower)
@@ -273,7 +273,7 @@ def test_mistakes_get_one_sentence(cluster):
         ("runs --on 1960-01-01", 0, "no logged run matches"),
         ("runs --on 2026-01-01", 0, "the log begins at"),
         ("runs --on ''", 2, "use a date such as"),
-        ("runs --since yesterday", 2, "use a duration such as"),
+        ("runs --since lately", 2, "use a duration such as"),
         ("runs --since 1d --on 2026-01-14", 2, "exclude each other"),
         ("runs --limit -1", 2, "use a number of runs"),
         ("logs reprot -f", 2, "did you mean report?"),

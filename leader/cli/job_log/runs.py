@@ -3,12 +3,11 @@
 import sys
 from contextlib import suppress
 from dataclasses import asdict, replace
-from datetime import date, datetime, time, timedelta
 
 from leader.api.job_control import UnknownJobError, fetch_job_status, fetch_runs
 from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
-from leader.base.clock import wall_ms
-from leader.base.durations import SECOND_MS, parse_duration_ms
+from leader.base.durations import SECOND_MS
+from leader.cli.job_log.period import parse_period
 from leader.cli.output import print_note, show, show_json
 from leader.cron.command_labels import JobLabels
 from leader.errors import LeaderError, UsageError
@@ -56,33 +55,6 @@ def require_job_name(name: str) -> str:
     if not name or "/" in name:
         raise UsageError(f"there is no job {name!r}: see `leader jobs`")
     return name
-
-
-def parse_period(since: str | None, day: str | None) -> dict[str, object]:
-    """Convert `--since` or `--on` to the filters of a query, or raise `UsageError`."""
-    if since is not None and day is not None:
-        raise UsageError("--since and --on exclude each other: use one of them")
-    if since is not None:
-        with suppress(ValueError):
-            return {"since_ms": max(0, wall_ms() - parse_duration_ms(since.strip()))}
-        hint = "a duration such as 2d or 90m, or a date such as 2026-12-22"
-        return {"since_ms": _local_day_ms("--since", since, hint)[0]}
-    if day is not None:
-        since_ms, until_ms = _local_day_ms("--on", day, "a date such as 2026-12-22")
-        return {"since_ms": since_ms, "until_ms": until_ms}
-    return {}
-
-
-def _local_day_ms(option: str, text: str, hint: str) -> tuple[int, int]:
-    """Return the start and the end of a local day, which need not have 24 hours."""
-    try:
-        start = datetime.combine(date.fromisoformat(text.strip()), time())
-        since_ms, until_ms = (int(at.timestamp()) * SECOND_MS for at in (start, start + timedelta(days=1)))
-    except (ValueError, OverflowError):
-        raise UsageError(f"{option} is {text!r}: use {hint}") from None
-    if since_ms > wall_ms():
-        raise UsageError(f"{option} is {text!r}, which is in the future")
-    return max(0, since_ms), max(0, until_ms)
 
 
 def parse_limit(text: str) -> int:
