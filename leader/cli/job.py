@@ -56,10 +56,10 @@ def runs(  # noqa: PLR0913, PLR0917 - one for each option
         "", help="One job; by default, all of them.", metavar="JOB", show_default=False
     ),
     since: str | None = typer.Option(
-        None, "--since", help="Only runs of this last period, such as 2d.", metavar="D"
+        None, "--since", help='Only runs since then, such as 2d or "2026-12-22 08:00".', metavar="TIME"
     ),
     day: str | None = typer.Option(
-        None, "--on", help="Only runs of this local day, such as 2026-12-22.", metavar="DATE"
+        None, "--on", help="Only runs of this local day, such as yesterday or 2026-12-22.", metavar="DATE"
     ),
     failed: bool = typer.Option(False, "--failed", help="Only failed, stopped, interrupted and missed runs."),
     limit: str = typer.Option(
@@ -96,9 +96,9 @@ def logs(  # noqa: PLR0913, PLR0917 - one for each option
 ) -> None:
     """Print the output of a job's run, on any node. By default, that is the last 8 KiB of its last failure.
 
-    It needs [jobs] keep_output = true, and root, [api] group or the job's user. --run and --follow also need
-    [jobs] log_output = true. Control characters are escaped. The run's result and notes on omitted output go
-    to standard error.
+    If no failure is stored, a terminal gets the last run. It needs [jobs] keep_output = true, and root,
+    [api] group or the job's user. --run and --follow also need [jobs] log_output = true. Colours are dropped,
+    and control characters are escaped. The run's result and notes on omitted output go to standard error.
     """
     agent = make_client(socket, timeout)
     if delete:

@@ -3,12 +3,15 @@
 These classes are the JSON of `/v1/job-status`. Points in time are Unix milliseconds.
 """
 
+import codecs
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from enum import StrEnum
 from typing import Any, TypeVar
 
 from leader.base.immutable import immutable
+from leader.base.sanitize import is_printable
 from leader.model.mutes import Mute
 
 TREND_DAYS = 30
@@ -270,7 +273,42 @@ def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
     return decode_job_document(model, value)
 
 
+# The text of a job's output.
+
+CODE_PARAMETERS = "[0-9;:]{0,64}"
+"""The limit bounds the text that is held back as the possible start of a code."""
+DROPPED_CODE = rf"\x1b(\[{CODE_PARAMETERS}[mK]|\(B)"
+"""Colour and erase-line codes, and the reset of the character set with which `tput sgr0` ends a colour."""
+UNFINISHED_CODE = rf"\x1b(\[{CODE_PARAMETERS}|\()?\Z"
+
+
+class OutputTextDecoder:
+    """Does the work of `escape_output` in chunks. The text does not depend on where a chunk ends."""
+
+    def __init__(self) -> None:
+        self._utf8 = codecs.getincrementaldecoder("utf-8")("backslashreplace")
+        self._unfinished_code = ""
+        self._previous_char = "\n"
+
+    def decode(self, data: bytes, *, final: bool = False) -> str:
+        """Return the text of the next chunk. Unless it is `final`, an unfinished sequence is held back."""
+        text = self._unfinished_code + self._utf8.decode(data, final)
+        unfinished = None if final else re.search(UNFINISHED_CODE, text)
+        self._unfinished_code = unfinished[0] if unfinished else ""
+        text = re.sub(DROPPED_CODE, "", text.removesuffix(self._unfinished_code))
+        text = self._translate_line_ends(text)
+        return "".join(char if is_printable(char) or char in "\n\t" else ascii(char)[1:-1] for char in text)
+
+    def _translate_line_ends(self, text: str) -> str:
+        """Let a CR end its line, unless that is empty: a progress bar also prints one before its first step.
+
+        The previous chunk's last character is put in front as context, and removed from the result.
+        """
+        text = re.sub(r"\n\r+", "\n", self._previous_char + text)
+        self._previous_char = text[-1]
+        return re.sub(r"\r+\n?", "\n", text)[1:]
+
+
 def escape_output(data: bytes) -> str:
-    """Decode a job's output, escaping everything that is not printable except tabs and line breaks."""
-    text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
-    return "".join(char if char.isprintable() or char in "\n\t" else ascii(char)[1:-1] for char in text)
+    """Drop colours, end a line at a CR, and escape invalid UTF-8 and control characters except tab and LF."""
+    return OutputTextDecoder().decode(data, final=True)

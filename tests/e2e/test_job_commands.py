@@ -36,9 +36,9 @@ GREETING=hello
 SHELL={bin}/leader-once
 @yearly {user} LEADER_JOB=backup; echo ready; exec sleep 600
 @yearly {user} LEADER_JOB=upload LEADER_RETRIES=1 LEADER_RETRY_DELAY=1h; exit 3
-@yearly {user} printf '\033[2J\377'
+@yearly {user} printf '\033[2J\033[31m\377\033['
 """
-GENERATED = job_name_for_line(current_user(), "default", rb"printf '\033[2J\377'")
+GENERATED = job_name_for_line(current_user(), "default", rb"printf '\033[2J\033[31m\377\033['")
 NOBODY, DAEMON = 65_534, 1
 
 
@@ -158,7 +158,7 @@ def test_disabled_job_can_be_run_manually(leader: Node) -> None:
     disabled = leader.run("job", "disable", GENERATED, "--for", "1h", "--reason", "Umzug für 🙂")
     assert f"LEADER_JOB={GENERATED}" in disabled.stderr
     assert status_of(leader, GENERATED)["disabled"]["reason"] == "Umzug für 🙂"
-    assert "\\x1b[2J\\xff" in on_terminal(leader, "job", "run", GENERATED)
+    assert "\\x1b[2J\\xff\\x1b[" in on_terminal(leader, "job", "run", GENERATED)
     assert "is enabled" in leader.run("job", "enable", GENERATED).output
 
 

@@ -95,7 +95,9 @@ def assert_jobs_as_released(node: Node, commit: str, *, has_inventories: bool) -
         # A job without records is known only from the inventories.
         if has_inventories or any(job["runs"] or job["disabled"] for job in jobs):
             assert_same(request(node, path)[1]["jobs"], jobs, *ignored)
-    assert_same(operate(node, "backup", "logs"), responses["/v1/jobs/backup/logs"])
+    logs = responses["/v1/jobs/backup/logs"]
+    text = logs["text"].replace(r"\x1b[0m", "")  # up to 0.6, colour codes were escaped
+    assert_same(operate(node, "backup", "logs"), logs | {"text": text})
     assert request(node, "/v1/job-status")[1]["storage_problem"] == ""
 
 

@@ -20,7 +20,7 @@ def test_failure_is_read_and_cleared_on_a_follower(cluster):
     sync.exit_code, sync.output = 3, "x" * 9000 + "\x1b[31mdisk full\n"
     cluster.wait_until("01:56:30")
     logs = follower.run("leader job logs sync")
-    assert logs.stdout.getvalue().endswith("x\\x1b[31mdisk full\n")
+    assert logs.stdout.getvalue().endswith("xdisk full\n")
     assert f"sync failed on {leader} with exit code 3" in logs.stderr.getvalue()
     output = json.loads(follower.output_of("leader job logs sync --json"))
     check(output, "job-status", "output")

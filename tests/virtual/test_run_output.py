@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.samples.stored import SAMPLES, read_json, without_new_keys
+from tests.samples.stored import SAMPLES, without_new_keys
 from tests.support.schemas import check
 
 LOGGING = "keep_output = true\nlog_output = true"
@@ -36,13 +36,28 @@ def test_follower_prints_the_output_of_any_run(cluster):
     assert "--run last" not in logs(follower, "")[1]
     for number in range(11):
         run_job(cluster, f"run {number}")
-    assert logs(follower, f"--run {first}")[0] == "first \\x1b[31m\n"
+    assert logs(follower, f"--run {first}")[0] == "first \n"
     text, notes = logs(follower, f"--run {retried}")
     assert (text.count("try\n"), "attempt 1 exited with 3" in text, "attempt 2:" in notes) == (2, True, True)
     assert logs(follower, "--run last")[0] == logs(follower, "-f")[0] == "run 10\n"
     assert "nothing is running" in logs(follower, "-f")[1]
     text, notes = logs(follower, "")
     assert (text, "--run last" in notes) == ("try\n", True)
+
+
+def test_only_a_terminal_gets_the_last_run_of_a_job_that_never_failed(cluster):
+    """Alert commands pipe the last failure. Once there is one, a terminal gets it too."""
+    cluster.start(names=("web1",), jobs=LOGGING)
+    machine = cluster.leader()
+    run_job(cluster, "212 invoices\n")
+    assert "212 invoices" in machine.terminal_output("leader job logs report")
+    text, notes = logs(machine, "", 1)
+    assert (text, "no failed run of report" in notes, "--run last" in notes) == ("", True, True)
+    as_json = machine.run("sh -c 'TERM=dumb leader job logs report --json'")
+    assert (as_json.result, as_json.stdout.getvalue()) == (1, "")
+    run_job(cluster, "disk full\n", 3)
+    run_job(cluster, "213 invoices\n")
+    assert "disk full" in machine.terminal_output("leader job logs report")
 
 
 def test_json_marks_the_omitted_middle_and_matches_its_schema(cluster):
@@ -153,7 +168,9 @@ def test_files_of_schema_version_1_give_the_same_answers_and_take_new_runs(clust
             db.executescript(sample.read_text())
     machine.start_agent()
     cluster.wait_for(machine.leads)
-    for command, stored in read_json("run-log-1", "commands.json").items():
+    # Version 0.6 escaped colour codes.
+    commands = (SAMPLES / "run-log-1" / "commands.json").read_text().replace(r"\\x1b[31m", "")
+    for command, stored in json.loads(commands).items():
         assert without_new_keys(json.loads(machine.output_of(command)), stored) == stored
     run_id = run_job(cluster, "new\n")
     assert logs(machine, f"--run {run_id}")[0] == "new\n"

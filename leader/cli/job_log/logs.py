@@ -1,6 +1,7 @@
 """`leader job logs`: choosing a run, printing its output, and saying why there is none."""
 
 import json
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -44,8 +45,18 @@ class SelectedRun(NamedTuple):
 
 
 def show_last_failure(agent: AgentClientBase, name: str, election: str | None, *, as_json: bool) -> None:
-    """Print the end of the last failure's output, which every node has."""
-    output = fetch_job_output(agent, name, election)
+    """Print the end of the last failure's output, which every node has.
+
+    If there is none, a terminal gets the last run. A pipe gets nothing, because an alert command would
+    present a successful run's output as that of the failure.
+    """
+    try:
+        output = fetch_job_output(agent, name, election)
+    except Refused:
+        if as_json or not sys.stdout.isatty() or not _has_run_without_stored_failure(agent, name, election):
+            raise
+        show_run_output(agent, name, election, LAST_RUN, follow=False, as_json=False)
+        return
     if as_json:
         print(json.dumps(asdict(output)))
         return
@@ -61,9 +72,9 @@ def show_last_failure(agent: AgentClientBase, name: str, election: str | None, *
     elif last.id != output.run.id:
         print_note(f"there is a later run: see {command}")
     extent = f"the last {MAX_OUTPUT_BYTES // 1024} KiB of its output:" if output.truncated else "its output:"
-    summary = (
-        extent if output.text else _explain_silence(jobs, output.run.node, OutputPage(OutputState.COMPLETE))
-    )
+    # The record does not say whether the guard has left out standard output.
+    page, silence = OutputPage(OutputState.COMPLETE), "it printed nothing to standard error"
+    summary = extent if output.text else _explain_silence(jobs, output.run.node, page, silence)
     print_note(f"{describe_run(name, output.run)}; {summary}")
     if output.text:
         print(output.text.removesuffix("\n"))
@@ -226,7 +237,9 @@ def _print_result(agent: AgentClientBase, selected: SelectedRun) -> None:
     print_note(f"the output has ended; for the result, see `leader job runs {name_argument(selected.job)}`")
 
 
-def _explain_silence(jobs: Sequence[JobStatus], node: str, page: OutputPage) -> str:
+def _explain_silence(
+    jobs: Sequence[JobStatus], node: str, page: OutputPage, silence: str = "it printed nothing"
+) -> str:
     """Return why a run on `node` left no output. Only a user who can read its line sees a file's name."""
     if page.unlogged == UnloggedOutput.TERMINAL:
         return "it wrote to a terminal, which is not logged"
@@ -235,7 +248,8 @@ def _explain_silence(jobs: Sequence[JobStatus], node: str, page: OutputPage) -> 
         return f"its crontab line redirects output to {' and '.join(targets)} on {node}"
     if page.unlogged:
         return f"it is redirected to a file or pipe on {node}, which is not logged"
-    silence = "it has printed nothing yet" if page.state == OutputState.RUNNING else "it printed nothing"
+    if page.state == OutputState.RUNNING:
+        silence = "it has printed nothing yet"
     return silence if redirections == [[]] else f"{silence}, or its command redirects the output"
 
 
@@ -248,6 +262,12 @@ def _fetch_jobs(agent: AgentClientBase, name: str, election: str | None) -> list
     if election not in (None, *(elections := [job.election for job in jobs])):
         raise UsageError(f"election {election} has no job {name}: it is in {', '.join(elections)}")
     return [job for job in jobs if job.job == name and election in (None, job.election)]
+
+
+def _has_run_without_stored_failure(agent: AgentClientBase, name: str, election: str | None) -> bool:
+    jobs = _fetch_jobs(agent, name, election)
+    has_run = any(run.state not in NOT_STARTED_STATES for job in jobs for run in job.runs)
+    return has_run and not any(job.has_output for job in jobs)
 
 
 def _recent_runs(name: str, jobs: Sequence[JobStatus]) -> list[SelectedRun]:

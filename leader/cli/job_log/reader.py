@@ -1,6 +1,5 @@
 """Reading a run's output page by page, as escaped text and notes on what is missing."""
 
-import codecs
 import time
 from base64 import b64decode
 from collections.abc import Callable, Iterator
@@ -11,7 +10,7 @@ from leader.base.durations import SECOND_NS
 from leader.base.validators import require_int
 from leader.errors import AgentUnreachable, Refused
 from leader.jobs.options import MAX_RETRIES
-from leader.model.job_status import escape_output
+from leader.model.job_status import OutputTextDecoder
 from leader.model.output_chunks import LOG_HEAD_BYTES, LOG_TAIL_BYTES
 from leader.model.run_log import OutputPage, OutputState
 
@@ -71,7 +70,7 @@ class RunOutputReader:
                 return
 
     def _read_attempt(self, attempt: int) -> Iterator[OutputPiece]:
-        position, size, held = 0, 0, b""
+        position, size, decoder = 0, 0, OutputTextDecoder()
         active_ns = clock.now_ns()
         while True:
             page = self.last_page = self._fetch_with_retries(attempt, position)
@@ -79,19 +78,18 @@ class RunOutputReader:
             self._has_output |= bool(data or page.position or page.has_next_attempt)
             if omitted := page.position - position:
                 self.is_truncated = True
-                yield OutputPiece(attempt, escape_output(held))
+                yield OutputPiece(attempt, decoder.decode(b"", final=True))
                 yield OutputPiece(attempt, note=f"{omitted:,} bytes are omitted here")
-                held = b""
+                decoder = OutputTextDecoder()
             position, size = page.position + len(data), size + len(data)
-            ready, held = _split_unfinished(held + data)
-            yield OutputPiece(attempt, escape_output(ready))
+            yield OutputPiece(attempt, decoder.decode(data))
             if data or page.state == OutputState.RUNNING:
                 active_ns = clock.now_ns()
             if not self._continues(page, size) or clock.now_ns() - active_ns > RETRY_TIMEOUT_NS:
                 break
             if not (data and page.state == OutputState.MORE):
                 time.sleep(POLL_INTERVAL_S)
-        yield OutputPiece(attempt, escape_output(held))
+        yield OutputPiece(attempt, decoder.decode(b"", final=True))
 
     def _continues(self, page: OutputPage, size: int) -> bool:
         if page.state in (OutputState.MORE, OutputState.UPLOADING):
@@ -120,9 +118,3 @@ def _decode_data(page: OutputPage, requested_position: int) -> bytes:
         return b64decode(page.data, validate=True)
     except (ValueError, TypeError):
         raise OutputUnavailableError("the agent's response is invalid") from None
-
-
-def _split_unfinished(data: bytes) -> tuple[bytes, bytes]:
-    """Hold back the start of a character or of a CRLF, which would be escaped without its rest."""
-    _, length = codecs.utf_8_decode(data.removesuffix(b"\r"), "replace", False)
-    return data[:length], data[length:]

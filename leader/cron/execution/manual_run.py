@@ -4,7 +4,6 @@ The whole line runs, since a job may depend on its `cd`, wrappers and redirectio
 rather than a variable, which `sudo` or `env -i` would drop, turning the call into a scheduled run.
 """
 
-import codecs
 import contextlib
 import os
 import signal
@@ -17,7 +16,7 @@ from leader.errors import Refused
 from leader.jobs.foreground import SIGNALLED
 from leader.jobs.output_relay import JobOutputRelay
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS
-from leader.model.job_status import escape_output
+from leader.model.job_status import OutputTextDecoder
 
 
 def run_line(local: LocalJobCrontabLine, option: str = "--manual", context: JobContext | None = None) -> int:
@@ -33,9 +32,9 @@ def run_line(local: LocalJobCrontabLine, option: str = "--manual", context: JobC
     context = context or job_context(local)
     command, stdin = split_command(local, option)
     options = [option, local.line.job.names[0]] if local.line.job else []
-    decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
+    decoder = OutputTextDecoder()
     try:
-        relay = JobOutputRelay(lambda data: escape_output(decoder.decode(data).encode()).encode())
+        relay = JobOutputRelay(lambda data: decoder.decode(data, final=not data).encode())
         relay.mark_as_cron_output()
         with relay:
             process = context.start([context.environment["SHELL"], *options, "-c", command])

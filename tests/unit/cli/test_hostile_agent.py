@@ -97,7 +97,7 @@ def test_command_prints_no_control_character_from_the_agent(
 ) -> None:
     """The rest of the text is shown."""
     output = output_of(path, command, status, document)
-    assert re.search(b"start.*end", output)
+    assert re.search(rb"start.*\n?.*end", output)
     assert b"a bug in leader" not in output
     assert b"\x9b" not in output
     assert output.decode(errors="replace").replace("\n", "").isprintable()

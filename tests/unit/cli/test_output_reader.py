@@ -42,7 +42,7 @@ def read(*responses, follow: bool = False) -> str:
 
 def test_escaping_does_not_depend_on_where_a_page_ends():
     """The result is that of `leader job logs` without options."""
-    data = "é€\U0001f480\r\n\r\r\n\x1b[2J\x9b\u202e\t".encode() + b"\xff\xe2\r\n\xe2\x82"
+    data = "é€\U0001f480\r\n\r\r\n\x1b[1;31m\x1b[2J\x9b\u202e\t".encode() + b"\xff\xe2\r\n\xe2\x82"
     for cut in range(len(data)):
         assert read(page("more", 0, data[:cut]), page("complete", cut, data[cut:])) == escape_output(data)
 

@@ -9,7 +9,6 @@ import pytest
 from leader.job_history.records import HISTORY_SCHEMA
 from leader.job_history.status_builder import job_status
 from leader.model.job_history import MAX_RUNNING_RUNS, JobHistory, JobHistoryEntry
-from leader.model.job_status import escape_output
 from leader.records.table import ReplicatedRecordTable
 
 EMPTY = JobHistory(("job", "default"))
@@ -126,9 +125,3 @@ def test_concurrent_history_writers_converge(seed: int) -> None:
     assert not messages
     assert tables[0].records == tables[1].records == tables[2].records
     assert tables[0]["job"].failure == run(99, "failed")
-
-
-def test_job_output_control_characters_and_invalid_bytes_are_escaped() -> None:
-    """Escape sequences and invalid bytes are shown as escapes."""
-    data = "\x1b[2Jgrün\t\x9b\u202e\r\0\r\n".encode() + b"\xff"
-    assert escape_output(data) == "\\x1b[2Jgrün\t\\x9b\\u202e\\r\\x00\n\\xff"
