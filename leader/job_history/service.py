@@ -279,7 +279,7 @@ class JobManagementService:
         """Return the most recent output that was saved from a failed run of any of these jobs.
 
         Raises:
-            Refused: no output is stored.
+            Refused: no failure's output is stored.
             PermissionError: the client (`peer`) is neither the job's user nor allowed to control the agent.
         """
         keys = [(job.job, job.election) for job in jobs]
@@ -289,10 +289,10 @@ class JobManagementService:
                 raise Refused(f"the output of the last failure of {jobs[0].job} was deleted")
             _require_once(jobs, "keep its output")
             last_run = f"leader job logs --run last {name_argument(jobs[0].job)}"
-            reason = f"only failed runs of leader once or leader-once keep it here; try `{last_run}`"
+            hint = f"for its last run, see `{last_run}`"
             remedy = "run `leader config set jobs.keep_output true` on every node"
-            advice = reason if self._keeps_output else remedy
-            raise Refused(f"no output of {jobs[0].job} is stored: {advice}")
+            advice = hint if self._keeps_output else remedy
+            raise Refused(f"no failed run of {jobs[0].job} has left output here: {advice}")
         key = max(outputs, key=lambda key: outputs[key].run.ended_ms)
         output = outputs[key]
         denial = control_denial_reason(peer, self._config.api.group)

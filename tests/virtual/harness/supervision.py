@@ -22,7 +22,7 @@ MAX_WAIT_S = 3600
 class SignalPipe:
     """Collects the signals of a program that waits for them. Any other program is deaf to them."""
 
-    def __init__(self, numbers) -> None:
+    def __init__(self, numbers, _outer=None) -> None:
         self._numbers, self._received, self._arrived = numbers, bytearray(), asyncio.Event()
 
     def __enter__(self):
