@@ -70,8 +70,8 @@ STEP_TIMEOUT_S = 300
 
 COMMANDS = (
     (0, "once", "backup", "--gap", "1ms", "-c", "true"),
-    (3, "once", "backup", "--gap", "1ms", "-c", r"printf 'no such table\n\033[0m'; exit 3"),
-    (4, "once", "export", "-c", "seq 2000; exit 4"),
+    (3, "once", "backup", "--gap", "1ms", "-c", r"printf 'no such table\n\033[0m' >&2; exit 3"),
+    (4, "once", "export", "-c", "seq 2000 >&2; exit 4"),
     (0, "job", "clear", "export"),
     (5, "once", "sync", "-c", "exit 5"),
     (0, "job", "run", "sync"),
