@@ -4,6 +4,7 @@ The routes of the core hold their components. Those of a supervised feature look
 because a restart replaces them.
 """
 
+import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
@@ -100,7 +101,7 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     register_feature_state_route(router.feature("status"), agent.features.states)
     register_annotation_routes(router.feature("status"), partial(_annotations, agent))
     register_verdict_route(
-        router.feature("status"), partial(_verdict, agent), agent.status.view, partial(_refresh_runs, agent)
+        router.feature("status"), partial(_verdict, agent), agent.status.view, partial(_refresh, agent)
     )
     claims = ClaimRoutes(config, driver, agent.jobs, permissions, _claim_callbacks(agent))
     claims.register(router.feature("claims"))
@@ -229,6 +230,11 @@ def _explain_unclaimed(agent: Agent, election: str) -> str:
     if status.leader:
         return "no majority accepted the claim"
     return explain_not_leader(elector, status, now)
+
+
+async def _refresh(agent: Agent) -> None:
+    """Update the evidence for a verdict that may be out of date: the job runs and the servers' votes."""
+    await asyncio.gather(_refresh_runs(agent), agent.status.detect_server_restarts())
 
 
 async def _refresh_runs(agent: Agent, job: str = "") -> None:

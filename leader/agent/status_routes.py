@@ -106,11 +106,11 @@ def register_verdict_route(
     routes: FeatureRoutes,
     read_verdict: Callable[[], Steps[Verdict]],
     read_status: Callable[[], ClusterStatusView],
-    refresh_runs: Callable[[], Awaitable[object]],
+    refresh: Callable[[], Awaitable[object]],
 ) -> None:
     """Register `/v1/verdict`: the problems together with the status, so that no screen contradicts itself.
 
-    With `?refresh`, it first calls `refresh_runs`, as `/v1/problems` does.
+    With `?refresh`, it first calls `refresh`, which queries the Redis servers.
     """
 
     def encode() -> Steps[HttpResponse]:
@@ -124,7 +124,7 @@ def register_verdict_route(
         return HttpResponse(200, report.removesuffix(b"}") + b", " + rest.removeprefix(b"{"))
 
     async def refresh_and_encode(request: HttpRequest) -> HttpResponse:
-        await refresh_runs()
+        await refresh()
         return await respond_in_slices(request, encode())
 
     def respond(request: HttpRequest) -> HttpResponse:

@@ -204,6 +204,16 @@ class ClusterStatusView:
     untold: str = ""
     """Why notifications about failing jobs cannot be delivered, or empty."""
 
+    def starting_servers(self) -> list[str]:
+        """Return the Redis servers that count as responding, but cannot vote for every leader yet.
+
+        A restarted server responds at once, but a leader regains its vote only after a lease (rule R1).
+        """
+        # Without a leader, a record stays fresh however long its server has been up.
+        votes = (vote for election in self.elections if election.leader for vote in election.votes)
+        missing = {vote.instance for vote in votes if vote.state in ("fresh", "unknown")}
+        return [server.name for server in self.instances if server.votes and server.name in missing]
+
 
 @immutable
 class RunView:

@@ -181,7 +181,7 @@ def wait_for_verdict(
     """Poll the agent until it has a verdict on `election` (default: all), at most for the client's timeout.
 
     `wait_for_leaders` also waits up to one lease for missing leaders, so that a hand-over is no problem.
-    `refresh` asks the agent to reread the job runs from the Redis servers.
+    `refresh` asks the agent to query the Redis servers first, for job runs and restarts.
 
     Raises:
         AgentUnreachable: The agent does not respond, or its response is incompatible.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from leader.election import wire
-from leader.election.rules.calls import HeartbeatReply, LeaseRequest, QuorumCompatibilityKey
+from leader.election.rules.calls import HeartbeatReply, LeaseRequest, QuorumCompatibilityKey, run_id_of
 from leader.election.wire import RefusedRedisHeartbeatReply
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import (
@@ -51,6 +51,7 @@ class HeartbeatSender:
             instance.record_wall_clock(
                 outcome.wall_ms, timeout_ns=timeout_ns, max_age_ms=self._configuration.lease_ms
             )
+            instance.record_run_id(run_id_of(outcome.process))
             return outcome
 
         try:

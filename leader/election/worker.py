@@ -326,7 +326,10 @@ class RedisElectionWorker:
         outage_ms = (clock.now_ns() - (self._failing_since or clock.now_ns())) // MILLISECOND_NS
         self._failing_since = None
         self._context.event_bus.publish(
-            "instance-back", f"Redis server {self.name} votes again", instance=self.name, after_ms=outage_ms
+            "instance-back",
+            f"Redis server {self.name} responds again",
+            instance=self.name,
+            after_ms=outage_ms,
         )
 
 

@@ -217,7 +217,9 @@ def _future_successors(state: ClusterState, election: str, leader: str) -> list[
         is_scanning = snapshot is not None and snapshot.status.is_stale
         is_starting = abs(state.now_ms - conditions.started_ms) < STARTUP_MS
         is_promising = election in conditions.cron_ready or is_scanning or is_starting
-        if is_promising and (_awaits_health_check(state, node) or not _obstacle(state, node, election)):
+        if is_promising and (
+            _awaits_health_check(state, node) or not takeover_obstacle(state, node, election)
+        ):
             names.append(node.name)
     return names
 
@@ -234,7 +236,7 @@ def _spare_leader(state: ClusterState) -> Safeguard:
     for entry in state.view.elections:
         election = entry.election
         others = [n for n in state.view.nodes if n.priority.get(election) and n.name != entry.leader]
-        obstacles = [obstacle for node in others if (obstacle := _obstacle(state, node, election))]
+        obstacles = [obstacle for node in others if (obstacle := takeover_obstacle(state, node, election))]
         # During an election, one of the able nodes is about to become the leader.
         if len(others) - len(obstacles) >= (1 if entry.leader else 2):
             continue
@@ -258,10 +260,10 @@ def _stopped_candidates(state: ClusterState, election: str) -> list[str]:
     return [node for node in stopped if node in state.last_seen_ms_ago]
 
 
-def _obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardReason | None:
+def takeover_obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardReason | None:
     """Return why a candidate could not take over an election's jobs, or None if it could."""
     name, conditions = node.name, state.conditions_of(node.name)
-    cron = next((f for f in state.cron_faults if (f.node, f.election) == (name, election)), None)
+    cron = _cron_fault(state, name, election)
     if name not in state.alive:
         message, remedy = f"{name} is down", "run there: systemctl start leader"
     elif conditions.rejection:
@@ -275,19 +277,25 @@ def _obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardRe
     elif not conditions.contends:
         message, remedy = f"{name} cannot become leader", "run there: leader status"
     elif cron is not None:
-        message, remedy = cron.state.describe(name, election), CRON_REMEDIES[cron.state]
-    elif _lacks_crontab(state, name, election):  # without `follow_cron`, a node reports no cron fault
-        message = CronReadiness.NO_LINES.describe(name, election)
-        remedy = CRON_REMEDIES[CronReadiness.NO_LINES]
+        message, remedy = cron.describe(name, election), CRON_REMEDIES[cron]
     else:
         return None
     return SafeguardReason(message, (name,), remedy)
 
 
-def _lacks_crontab(state: ClusterState, name: str, election: str) -> bool:
-    """Return whether a node is known to have no line of an election, although another candidate has one."""
-    has_lines = {node.node: node.has_lines(election) for node in state.candidates(election)}
-    return has_lines.get(name) is False and any(has_lines.values())
+def _cron_fault(state: ClusterState, name: str, election: str) -> CronReadiness | None:
+    """Return why a node's cron could not start an election's jobs, or None if no fault is known."""
+    for fault in state.cron_faults:
+        if (fault.node, fault.election) == (name, election):
+            return fault.state
+    # Without `follow_cron`, a node reports no fault, but its inventory still shows these two.
+    node = state.inventories.get(name)
+    if node is None:
+        return None
+    has_lines = node.has_lines(election)
+    if has_lines is False and any(other.has_lines(election) for other in state.candidates(election)):
+        return CronReadiness.NO_LINES
+    return CronReadiness.NO_DAEMON if has_lines and node.status.cron_running is False else None
 
 
 def crash_survival(lease_ms: int) -> Safeguard:

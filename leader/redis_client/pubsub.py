@@ -132,7 +132,13 @@ class PubSubListener:
             except (RedisError, TimeoutError):
                 pass  # the heartbeats report network errors, and `leader doctor` a missing permission
             finally:
+                was_subscribed = self._subscription is not None
                 self._subscription = None
+            if was_subscribed:
+                # Only this connection is always being read, so its end is the first sign of a restart. If the
+                # heartbeats' connection has ended too, reopening it updates the server's run ID.
+                with contextlib.suppress(RedisError, TimeoutError):
+                    await self._connector.connection()
             await asyncio.sleep(self._backoff.next_delay_s())
 
     async def _listen_once(

@@ -102,21 +102,17 @@ def quorum_line(view: ClusterStatusView) -> StyledText:
     servers = describe_servers(view) + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
     if leaderless := list(describe_leaderless(view.elections)):
         return cell("; ".join([servers, *leaderless]), "bold red")
-    return cell(servers, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
+    has_spare = view.tolerates > 0 and not view.starting_servers()
+    return cell(servers, "bold red" if view.tolerates < 0 else "green" if has_spare else "yellow")
 
 
 def describe_servers(view: ClusterStatusView) -> str:
     """Say how many Redis servers respond, and how many more may fail once all of those can vote."""
-    # A restarted server responds at once, but its vote counts only after a lease (rule R1). An operator who
-    # reboots the next machine before that would lose the majority.
-    votes = (vote for election in view.elections if election.leader for vote in election.votes)
-    fresh = {vote.instance for vote in votes if vote.state == "fresh"}
-    responding = [server.name for server in view.instances if server.votes]
-    restarted = [name for name in responding if name in fresh]
-    if not restarted or view.tolerates < 0:
+    starting = view.starting_servers()
+    if not starting or view.tolerates < 0:
         return view.verdict
-    share = format_server_share(len(responding), len(view.instances), "respond")
-    return f"{share}; {', '.join(restarted)} cannot vote yet"
+    share = format_server_share(sum(each.votes for each in view.instances), len(view.instances), "respond")
+    return f"{share}; {', '.join(starting)} cannot vote yet"
 
 
 def describe_pause(node: str, pause: NodePauseView) -> str:
@@ -168,10 +164,12 @@ def instance_table(view: ClusterStatusView) -> TableData:
         TableColumn("VERSION", rank=4, piped_title="SERVER"),
         TableColumn("PROBLEM", is_note=True),
     )
+    starting = view.starting_servers()
     for instance in view.instances:
+        votes = instance.votes and instance.name not in starting
         table.add_row(
             cell(instance.name, "red" if instance.problem else ""),
-            cell(*(("yes", "green") if instance.votes else ("no", "bold red"))),
+            cell(*(("yes", "green") if votes else ("no", "bold red"))),
             cell(_round_trip(instance.round_trip_ms)),
             cell(_round_trip(instance.round_trip_p99_ms)),
             cell(format_age(instance.answered_ms_ago)),

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
 from tests.packaging.installed import FILE, PORTS, election_status, installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
@@ -135,21 +134,10 @@ def run_needrestart(node: Machine) -> str:
 
 
 def wait_until_healthy(nodes: Sequence[Machine]) -> None:
-    """Wait until each node is healthy, and all Redis servers have renewed the lease during the wait.
-
-    Until its next heartbeat, an agent still shows the vote of a server that has just restarted. Restarting
-    another server then would end the lease.
-    """
-    start_ms = wall_ms()
-
-    def is_healthy(node: Machine) -> bool:
-        waited_ms = wall_ms() - start_ms
-        return node.succeeds("leader health") and all(
-            vote["state"] == "held" and vote["standing_ms"] < waited_ms
-            for vote in election_status(node)["votes"]
-        )
-
-    until(lambda: all(map(is_healthy, nodes)), "the cluster is healthy", TIMEOUT_S, poll_s=1)
+    """Wait until `leader health` passes on each node."""
+    until(
+        lambda: all(node.succeeds("leader health") for node in nodes), "all are healthy", TIMEOUT_S, poll_s=1
+    )
 
 
 def assert_events_for_a_lease(node: Machine, *events: str) -> None:

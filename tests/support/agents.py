@@ -220,7 +220,7 @@ class Cluster:
         return bool(held and vote["standing_ms"] < lease_ms / 2)
 
     def _servers_hold_lease(self, instances: int) -> bool:
-        """Ask the servers themselves, since an agent may still show a vote from before their restart."""
+        """Ask the servers themselves, since an agent may still show a vote from before a flush."""
         if self.quorum is None:
             return True
         records = [record_of(self.quorum, index) for index in range(len(self.quorum.urls))]

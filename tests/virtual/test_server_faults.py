@@ -55,7 +55,7 @@ def test_server_outage_is_logged_with_a_remedy_and_not_at_every_heartbeat(cluste
         assert len(lines) <= 3
         assert "instance=" in lines[0]
         assert "start its server" in lines[-2]
-        assert "votes again" in lines[-1]
+        assert "responds again" in lines[-1]
 
 
 def test_leadership_ends_within_the_lease_if_a_majority_is_silent(cluster):

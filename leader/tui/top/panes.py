@@ -153,12 +153,13 @@ def _remarks(node: NodeView, this_node: str) -> Iterable[str]:
         yield "sees no majority"
 
 
-def _instance_row(instance: RedisServerView) -> DashboardPaneRow:
+def _instance_row(instance: RedisServerView, starting: list[str]) -> DashboardPaneRow:
+    votes = instance.votes and instance.name not in starting
     answered = instance.answered_ms_ago
     trips = instance.round_trip_ms, instance.round_trip_p99_ms
     return _row(
         _text(instance.name, "red" if instance.problem else ""),
-        _text("votes" if instance.votes else "no vote", "green" if instance.votes else "bold red"),
+        _text("votes" if votes else "no vote", "green" if votes else "bold red"),
         *((cell("" if trip is None else f"{trip:.2f}ms"), -1 if trip is None else trip) for trip in trips),
         _duration(answered, "never" if answered is None else f"{short_duration(answered)} ago"),
         _text(instance.server),
@@ -250,7 +251,10 @@ PANES = (
     DashboardPaneDefinition(
         "servers",
         _columns("REDIS SERVER", "VOTE", "MEDIAN", "P99", "ANSWERED", "VERSION", note="PROBLEM"),
-        lambda data: {instance.name: _instance_row(instance) for instance in data.view.instances},
+        lambda data: {
+            instance.name: _instance_row(instance, data.view.starting_servers())
+            for instance in data.view.instances
+        },
     ),
     DashboardPaneDefinition(
         "events", _columns("TIME", "EVENT", "ELECTION", "CAUSE", note="WHY"), _event_rows

@@ -6,6 +6,7 @@ import pytest
 
 from leader.base.durations import HOUR_MS
 from leader.model.cluster_state import ClusterState, NodeConditions
+from leader.model.cron_readiness import CronReadiness, NodeCronReadinessFault
 from leader.model.faults import FaultText
 from leader.problems.problem_rules import find_problems
 from tests.unit.problems.safeguard_examples import healthy_state, with_view
@@ -44,6 +45,24 @@ def test_dead_machine_is_named_with_the_remaining_reserves(
     )
     state = replace(state, conditions={"b": NodeConditions(contends=False)})
     assert server_message(state).endswith("(no spare leader; 2 of 3 Redis servers)")
+
+
+@pytest.mark.parametrize("fault", [fault for fault in CronReadiness if fault.is_fault])
+def test_node_with_a_cron_fault_is_no_spare_leader(fault: CronReadiness) -> None:
+    """It would lead, but start no job."""
+    state = replace(
+        without_machine_c(1000, 1000), cron_faults=[NodeCronReadinessFault("default", "b", fault)]
+    )
+    assert "(no spare leader;" in server_message(state)
+
+
+def test_node_with_a_stopped_cron_is_no_spare_leader_without_follow_cron() -> None:
+    """Only its inventory shows the fault."""
+    state = without_machine_c(1000, 1000)
+    node = state.inventories["b"]
+    stopped = replace(node, status=replace(node.status, cron_running=False))
+    state = replace(state, inventories={**state.inventories, "b": stopped})
+    assert "(no spare leader;" in server_message(state)
 
 
 @pytest.mark.parametrize("server_ms_ago", [300_000, None])

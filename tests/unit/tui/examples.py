@@ -83,6 +83,7 @@ DEFAULT = ElectionView(
     takeover_in_ms=8100,
     votes=(*(vote(name) for name in "abcd"), vote("e", "unknown", "")),
 )
+UNANIMOUS = replace(DEFAULT, votes=tuple(vote(name) for name in "abcde"))
 LED = replace(
     DEFAULT,
     role=ElectionRole.HOLDER,
@@ -167,8 +168,8 @@ HEALTHY = replace(
     tolerates=2,
     verdict="5 of 5 instances answer; 2 more may fail",
     elections=(
-        replace(DEFAULT, votes=tuple(vote(name) for name in "abcde")),
-        replace(DEFAULT, election="billing-export", leader="web-3", reason="web-3 leads"),
+        UNANIMOUS,
+        replace(UNANIMOUS, election="billing-export", leader="web-3", reason="web-3 leads"),
         replace(LED, election="reports"),
     ),
     instances=tuple(instance(name) for name in "abcde"),

@@ -15,7 +15,7 @@ from leader.base.snapshot import (
 from leader.problems.problem_rules import report_from_status
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
 from leader.tui.health import evaluate_health, format_plugin_output
-from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, instance
+from tests.unit.tui.examples import CLUSTER, LED, UNANIMOUS, instance
 
 MINUTE_MS = 60_000
 ALL_UP = tuple(instance(name) for name in "abcde")
@@ -26,7 +26,7 @@ ALL_HEALTHY = replace(
 
 def verdict_of(
     view: ClusterStatusView = ALL_HEALTHY,
-    elections: tuple[ElectionView, ...] = (DEFAULT,),
+    elections: tuple[ElectionView, ...] = (UNANIMOUS,),
     jobs: tuple[JobView, ...] = (),
     incidents: tuple[StallOrClockJumpView, ...] = (),
 ) -> Verdict:
@@ -65,7 +65,7 @@ def test_standby_is_ok_and_names_leader() -> None:
 
 def test_leader_reports_remaining_lease_in_performance_data() -> None:
     """The value is the shortest lease of all elections that it leads."""
-    severity, said = evaluate_health(verdict_of(elections=(LED, DEFAULT)))
+    severity, said = evaluate_health(verdict_of(elections=(LED, UNANIMOUS)))
     assert severity is NagiosCheckSeverity.OK
     assert "default: this node leads" in said
     assert " led=1;;;0;2 " in said
@@ -74,14 +74,14 @@ def test_leader_reports_remaining_lease_in_performance_data() -> None:
 
 def test_health_line_abbreviates_many_elections() -> None:
     """Only the first few are named."""
-    many = tuple(replace(DEFAULT, election=f"e{number}") for number in range(50))
+    many = tuple(replace(UNANIMOUS, election=f"e{number}") for number in range(50))
     assert "e2: web-1 leads; 47 more elections; 5 of 5" in evaluate_health(verdict_of(elections=many))[1]
 
 
 @pytest.mark.parametrize(
     ("changed", "said"),
     [
-        (verdict_of(elections=(replace(DEFAULT, leader=""),)), "nobody leads default"),
+        (verdict_of(elections=(replace(UNANIMOUS, leader=""),)), "nobody leads default"),
         (
             verdict_of(replace(ALL_HEALTHY, tolerates=-1, verdict="no majority: 2 of 5 instances answer")),
             "no majority",
@@ -115,7 +115,7 @@ def test_no_leader_and_no_majority_are_critical(changed: Verdict, said: str) -> 
             "this node fails its health check: the disk is full",
         ),
         (
-            verdict_of(elections=(replace(DEFAULT, barred="instance a keeps another list"),) * 2),
+            verdict_of(elections=(replace(UNANIMOUS, barred="instance a keeps another list"),) * 2),
             "web-2 cannot become leader: instance a keeps another list (leader quorum --ssh USER@web-2)",
         ),
         (
@@ -166,7 +166,7 @@ def test_failing_job_is_warning_until_a_run_succeeds() -> None:
 
 def test_health_lists_all_problems_most_severe_first() -> None:
     """They all fit on one line."""
-    severity, text = evaluate_health(verdict_of(CLUSTER, elections=(replace(DEFAULT, leader=""),)))
+    severity, text = evaluate_health(verdict_of(CLUSTER, elections=(replace(UNANIMOUS, leader=""),)))
     assert severity is NagiosCheckSeverity.CRITICAL
     assert text.startswith("LEADER CRITICAL - nobody leads default; instance e does not answer")
 
