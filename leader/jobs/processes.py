@@ -151,13 +151,13 @@ def _prctl(option: int, value: int) -> None:
         _CFunction(_ctypes.dlsym(program, "prctl"))(option, value, 0, 0, 0)
 
 
-def descendants(pid: int) -> list[int]:
+def descendants(*pids: int) -> list[int]:
     """Return the pids of all descendants, including zombies, parents first."""
     children: dict[int, list[int]] = {}
     for name in os.listdir("/proc"):  # noqa: PTH208 - see options.py
-        if name.isdigit() and (parent := _parent(name)) is not None:
+        if name.isdigit() and (parent := parent_of(int(name))) is not None:
             children.setdefault(parent, []).append(int(name))
-    found, pending = [], [pid]
+    found, pending = [], list(pids)
     while pending:
         below = children.get(pending.pop(0), [])
         found += below
@@ -170,7 +170,7 @@ def children() -> set[int]:
     if not has_children():  # the usual case, which needs no search
         return set()
     names = os.listdir("/proc")  # noqa: PTH208 - see options.py
-    return {int(name) for name in names if name.isdigit() and _parent(name) == os.getpid()}
+    return {int(name) for name in names if name.isdigit() and parent_of(int(name)) == os.getpid()}
 
 
 def describe(pid: int) -> str:
@@ -182,7 +182,7 @@ def describe(pid: int) -> str:
     return f"{''.join(characters)} (pid {pid})"
 
 
-def _parent(pid: str) -> int | None:
+def parent_of(pid: int) -> int | None:
     """Return a process's parent pid, or None if the process is gone."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:  # noqa: PTH123 - likewise
@@ -190,6 +190,12 @@ def _parent(pid: str) -> int | None:
     except OSError:
         return None
     return int(text.rpartition(b")")[2].split()[1])  # the process name may contain any character
+
+
+def signal_process(pid: int, number: int) -> None:
+    """Send a signal to a process, unless it is gone or belongs to another user."""
+    with suppress(ProcessLookupError, PermissionError):
+        os.kill(pid, number)
 
 
 def signal_tree(number: int, group: int) -> None:

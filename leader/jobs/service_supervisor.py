@@ -8,8 +8,7 @@ import os
 import signal
 
 from leader.api.lease_policy import REASON_DRAIN, JobStopPolicy
-from leader.errors import suppress
-from leader.jobs import processes
+from leader.jobs import pipelines, processes
 from leader.jobs.foreground import ForegroundJobRunner
 from leader.jobs.lease import JobLeadershipClient
 from leader.jobs.service_registration import ServiceRegistration
@@ -54,7 +53,7 @@ class ServiceRunner(ForegroundJobRunner):
         # Once the main process has exited, its pid may be another process's.
         if self._group and not self._left_processes:
             for number in filter(PASSED_SIGNALS.__contains__, numbers):
-                _signal_process(self._group, number)
+                processes.signal_process(self._group, number)
 
 
 class ServiceSupervisor(JobSupervisor):
@@ -62,7 +61,6 @@ class ServiceSupervisor(JobSupervisor):
 
     def __init__(self, policy: JobStopPolicy, lease: JobLeadershipClient | None) -> None:
         super().__init__(policy, lease)
-        self._signalled: set[int] = set()
         self._awaited_orphans: set[int] = set()
         """The processes that have taken the place of the main process in a slow stop."""
 
@@ -70,41 +68,51 @@ class ServiceSupervisor(JobSupervisor):
         self._stop_slowly(REASON_SIGNAL)
 
     def _on_exit(self, pid: int, status: int) -> None:
+        """Pass the stop on to the orphans of a process, and start the grace period once the work has ended.
+
+        The invariant: after the main process has exited, either `_awaited_orphans` is not empty, or the
+        policy has ended and will kill whatever is left. Each awaited orphan is a child of this process, so
+        its exit arrives here. It has had one SIGTERM, or gets it once the writers of its stdin have ended.
+
+        A process that dies of the signal is taken for a start script, whose children do the work and are
+        awaited in its place. One that exits in any other way has ended its work, and adds no awaited orphan.
+        """
+        is_awaited = pid == self._pid or pid in self._awaited_orphans
         if pid == self._pid:
             self._status = status
             if processes.has_children():
                 self._send_report("leftovers")
-        elif pid not in self._awaited_orphans:
-            return
+        elif not is_awaited and not (self._deferred_readers.pids and pid in self._signalled):
+            return  # only the orphans of a signalled process may be writers that a reader still waits for
         self._awaited_orphans.discard(pid)
-        if self._has_died_of_slow_stop(status):  # scripts can be nested, so this holds for an orphan too
+        if is_awaited and self._has_died_of_slow_stop(status):  # scripts can be nested
             self._awaited_orphans = processes.children()
         if not self._awaited_orphans:
             self._policy.end("")
-        elif self._slow_stop_reason == REASON_DRAIN:  # any other slow stop is limited by its unit's timeout
-            self._send_report(f"awaits {processes.describe(min(self._awaited_orphans))}")
         if processes.has_children():
             self._signal_stop()
+        # Any other slow stop is limited by its unit's timeout.
+        if self._awaited_orphans and self._slow_stop_reason == REASON_DRAIN:
+            self._report_awaited_process()
+
+    def _report_awaited_process(self) -> None:
+        """Name the process that delays the drain, which is a writer rather than the reader behind it."""
+        readers = self._deferred_readers.pids
+        pids = self._awaited_orphans - readers or processes.children() - readers or self._awaited_orphans
+        self._send_report(f"awaits {processes.describe(min(pids))}")
 
     def _signal_stop(self) -> None:
         if self._status is None:
             self._terminate_once({self._pid})
         elif self._awaited_orphans:
-            self._terminate_once(processes.children())
-        elif self._signalled <= {self._pid}:
+            orphans = processes.children() - self._signalled
+            if orphans and self._policy.stop_reason is None:
+                self._deferred_readers.add(orphans & pipelines.downstream_processes())
+            self._terminate_once(orphans)
+        elif self._signalled <= {self._pid} and not self._deferred_readers.pids:
             super()._signal_stop()
         else:  # a signal to the whole process group could be an orphan's second
-            self._terminate_once(set(processes.descendants(os.getpid())))
+            self._terminate_once(processes.descendants(os.getpid()))
 
-    def _terminate_once(self, pids: set[int]) -> None:
-        # At a second SIGTERM, many daemons abandon their work.
-        if unsignalled := pids - self._signalled:
-            self._signalled |= unsignalled
-            for pid in unsignalled:
-                _signal_process(pid, signal.SIGTERM)
-            processes.signal_tree(signal.SIGCONT, self._pid)
-
-
-def _signal_process(pid: int, number: int) -> None:
-    with suppress(ProcessLookupError, PermissionError):
-        os.kill(pid, number)
+    def _terminate_readers(self, pids: set[int]) -> None:
+        self._terminate_once(pids)  # a daemon stops its own workers

@@ -11,13 +11,14 @@ import select
 from leader.api.lease_policy import REASON_DRAIN, REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable, UnknownElection
-from leader.jobs import processes
+from leader.jobs import pipelines, processes
 from leader.jobs.processes import JobCommand, spawn
 from leader.jobs.signal_pipe import open_wakeup_pipe, remaining_ms
 from leader.model.stop_causes import StopCause, StopReason, cause_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from typing import NoReturn
 
     from leader.jobs.lease import JobLeadershipClient
@@ -39,6 +40,9 @@ class JobSupervisor:
         self._done = False
         self._slow_stop_reason = ""
         self._has_signalled_tree = False
+        self._signalled: set[int] = set()
+        """The processes that have been sent SIGTERM individually."""
+        self._deferred_readers = pipelines.DeferredPipeReaders()
         self._report = -1
         self._wakeup_pipe: tuple[int, int] = (-1, -1)
 
@@ -101,8 +105,10 @@ class JobSupervisor:
     def _step(self, control: int) -> None:
         step, until_ns = self._policy.next_action(now_ns())
         match step:
+            case JobSupervisionAction.WAIT if now_ns() >= self._deferred_readers.next_poll_ns:
+                self._terminate_readers(self._deferred_readers.pop_due())
             case JobSupervisionAction.WAIT:
-                self._wait(control, until_ns)
+                self._wait(control, min(until_ns, self._deferred_readers.next_poll_ns))
             case JobSupervisionAction.CONNECT:
                 self._open_guard(until_ns)
             case JobSupervisionAction.QUERY:
@@ -206,6 +212,9 @@ class JobSupervisor:
         if self._lease is None and not self._policy.stop_reason:
             self._done = True
         elif processes.has_children():
+            self._terminate_readers(
+                self._deferred_readers.pop_all()
+            )  # SIGKILL must not be their first signal
             self._signal_stop()
 
     def _stop_slowly(self, reason: str) -> None:
@@ -218,9 +227,30 @@ class JobSupervisor:
             self._signal_stop()
 
     def _signal_stop(self) -> None:
-        if not self._has_signalled_tree:
-            self._has_signalled_tree = True
+        if self._has_signalled_tree:
+            return
+        self._has_signalled_tree = True
+        if self._policy.stop_reason is None:  # a slow stop
+            self._deferred_readers.add(pipelines.downstream_processes())
+        if self._deferred_readers.pids:
+            self._terminate_once(processes.descendants(os.getpid()))
+        else:
             processes.signal_tree(signal.SIGTERM, self._pid)
+            processes.signal_tree(signal.SIGCONT, self._pid)
+
+    def _terminate_readers(self, pids: set[int]) -> None:
+        """Send the deferred SIGTERM, also to the processes that the readers have started meanwhile."""
+        if pids:
+            self._terminate_once([*sorted(pids), *processes.descendants(*pids)])
+
+    def _terminate_once(self, pids: "Iterable[int]") -> None:
+        """Send SIGTERM to each process in order, unless it has had one or its signal is deferred."""
+        # At a second SIGTERM, many daemons abandon their work.
+        excluded = self._signalled | self._deferred_readers.pids
+        if unsignalled := dict.fromkeys(pid for pid in pids if pid not in excluded):
+            self._signalled.update(unsignalled)
+            for pid in unsignalled:
+                processes.signal_process(pid, signal.SIGTERM)
             processes.signal_tree(signal.SIGCONT, self._pid)
 
     def _kill(self) -> None:

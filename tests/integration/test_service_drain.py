@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.agents import Cluster
+from tests.support.agents import Cluster, Node
 from tests.support.job_api import request
-from tests.support.polling import WAIT_TIMEOUT_S, always
+from tests.support.polling import WAIT_TIMEOUT_S, always, until
 from tests.support.services import (
     AS_NOBODY,
     SERVICE,
@@ -22,6 +22,22 @@ from tests.support.stubborn_job import is_alive
 
 STOPPED = 75
 CLEAN_MOVE = ["a starts", "a SIGTERM", "a finishes", "b starts"]
+LOGGING_SCRIPTS = {
+    "pipeline": '("$@"; exit) | cat | tee output',
+    "substitution": 'exec > >(tee output); exec "$@"',
+    "named-pipe": 'mkfifo fifo; tee output < fifo & "$@" > fifo',
+}
+READING_SCRIPTS = {
+    "ended-writer": 'echo settings | "$@"',
+    "running-writer": 'sleep 1000 | ("$@"; exit) | cat',
+    "leftover-writer": '(trap "exit 0" TERM; (sleep 1000; exit) & wait) | "$@"',
+    "child-writer": '(exec "$@" < <(sleep 1000))',
+    "cycle": 'mkfifo fifo; sleep 1000 < fifo | "$@" > fifo',
+}
+
+with_service_and_flag = pytest.mark.parametrize(
+    "options", [SERVICE, ("--forever", "--stop-on-drain")], ids=["service", "flag"]
+)
 
 
 @pytest.fixture
@@ -32,7 +48,7 @@ def copies() -> Iterator[DaemonCopies]:
 
 
 @pytest.mark.parametrize("command", ["pause", pytest.param("step-down", marks=pytest.mark.timing)])
-@pytest.mark.parametrize("options", [SERVICE, ("--forever", "--stop-on-drain")], ids=["service", "flag"])
+@with_service_and_flag
 @pytest.mark.parametrize("scripts", [0, 2], ids=["direct", "behind-scripts"])
 def test_drain_keeps_leading_until_a_slow_daemon_has_finished(
     endless_lease: Cluster, copies: DaemonCopies, command: str, options: tuple[str, ...], scripts: int
@@ -103,6 +119,83 @@ def test_drain_timeout_names_a_leftover_process_and_the_service_is_then_down(
     copies.wait_for("a starts", 2)
     wait_for_state(leader, "running")
     assert copies.events() == ["a starts", "a SIGTERM", "a finishes", "a starts"]
+
+
+def start_script(node: Node, copies: DaemonCopies, script: str, options: tuple[str, ...] = SERVICE) -> int:
+    """Run a bash script in the daemon's directory, and return the pid of the daemon, which is its "$@"."""
+    command = ["bash", "-c", f"cd {copies.directory}; {script}; exit", "bash", *copies.command("a")]
+    copies.begin(node, options=options, command=command)
+    return copies.wait_for("a starts")
+
+
+@with_service_and_flag
+@pytest.mark.parametrize("script", LOGGING_SCRIPTS.values(), ids=LOGGING_SCRIPTS)
+def test_drain_keeps_a_log_program_running_until_the_daemon_has_finished(
+    endless_lease: Cluster, copies: DaemonCopies, options: tuple[str, ...], script: str
+) -> None:
+    """The daemon's stdout still works after several polls of the supervisor."""
+    leader, log = endless_lease.nodes["a"], copies.directory / "output"
+    daemon = start_script(leader, copies, script, options)
+    drain = leader.begin("pause", "--drain")
+    copies.wait_for("a SIGTERM")
+    always(lambda: drain.poll() is None, "the drain waits", 2.5)
+    with os.fdopen(os.open(f"/proc/{daemon}/fd/1", os.O_WRONLY | os.O_NONBLOCK), "w") as stdout:
+        stdout.write("last task\n")
+    until(lambda: log.read_text() == "last task\n", "the line is logged")
+    copies.allow_stop()
+    assert drain.wait(WAIT_TIMEOUT_S) == 0
+    assert copies.events() == CLEAN_MOVE[:3]
+
+
+@pytest.mark.timing
+def test_drain_lets_a_log_program_flush_after_the_end_of_its_input(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """A signal at the daemon's exit would lose the last lines."""
+    leader = endless_lease.nodes["a"]
+    copies.allow_stop()
+    start_script(leader, copies, '"$@" | { cat; sleep 0.2; : > flushed; }')
+    assert leader.run("pause", "--drain").code == 0
+    assert (copies.directory / "flushed").exists()
+
+
+@with_service_and_flag
+@pytest.mark.parametrize("script", READING_SCRIPTS.values(), ids=READING_SCRIPTS)
+def test_drain_signals_a_daemon_that_reads_a_pipe_once(
+    endless_lease: Cluster, copies: DaemonCopies, options: tuple[str, ...], script: str
+) -> None:
+    """The daemon ignores the end of its input."""
+    leader = endless_lease.nodes["a"]
+    start_script(leader, copies, script, options)
+    drain = leader.begin("pause", "--drain")
+    copies.wait_for("a SIGTERM")
+    copies.allow_stop()
+    assert drain.wait(WAIT_TIMEOUT_S) == 0
+    assert copies.events() == CLEAN_MOVE[:3]
+
+
+def test_drain_signals_a_daemon_whose_wrapper_keeps_its_stdin_open(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """The wrapper survives SIGTERM, and waits for the daemon."""
+    leader = endless_lease.nodes["a"]
+    copies.allow_stop()
+    script = 'trap : TERM; mkfifo fifo; "$@" < fifo & exec 3> fifo; wait; wait'
+    start_script(leader, copies, script, ("--stop-on-drain",))
+    assert leader.run("pause", "--drain").code == 0
+    assert copies.events() == CLEAN_MOVE[:3]
+
+
+def test_drain_names_the_writer_and_a_handover_then_signals_its_reader(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """The writer ignores SIGTERM. The reader must still get its grace period."""
+    leader = endless_lease.nodes["a"]
+    start_script(leader, copies, 'mkfifo fifo; "$@" < fifo & (trap "" TERM; exec sleep 1000 > fifo)')
+    assert "still waiting for process sleep" in leader.run("pause", "--drain", "--timeout", "6s").stderr
+    assert copies.events() == ["a starts"]
+    leader.begin("pause")
+    copies.wait_for("a SIGTERM")
 
 
 def test_drain_waits_for_plain_forever_and_names_the_option(

@@ -9,7 +9,7 @@ import signal
 
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
-from leader.jobs import processes, service_supervisor
+from leader.jobs import pipelines, processes, service_supervisor
 from leader.jobs.foreground import JobExitStatus
 from leader.jobs.supervisor import JobSupervisor
 from tests.virtual.harness import shell
@@ -113,4 +113,5 @@ def _kill_all(_group: int) -> bool:
 
 
 replaces(processes, "has_children")(lambda: bool(_children()))
+replace(pipelines, "downstream_processes", set)  # virtual processes have no pipes
 replace(service_supervisor, "ServiceRunner", _ServiceRunner)
