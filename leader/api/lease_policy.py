@@ -12,6 +12,7 @@ It is pure: times and responses go in, and the next action comes out. A driver (
 4. **A negative response** counts only if the guard is disconnected and then fails to reconnect: a restarted
    agent denies leading until it has resumed, and one that is handing over waits.
 5. **No response** stops the work, after a last query, when only the grace period is left before the deadline.
+   No work starts then either, until the lease has been renewed.
 6. **A run time limit** stops the work regardless of leadership.
 7. **Work that must stop** is signalled once. If it can be killed, it is killed after the grace period, and
    early enough to be gone by the deadline. Until then it reconnects a lost guard.
@@ -94,6 +95,10 @@ class JobStopPolicy:
     def deadline_ns(self) -> int:
         """The time by which the job must have exited, unless the lease is extended."""
         return min(self.until_ns, self.ends_by_ns + self._grace_ns)
+
+    def may_start(self, now: int) -> bool:
+        """Return whether more than the grace period is left. Otherwise rule 5 would stop the work at once."""
+        return now < self.deadline_ns - self._grace_ns
 
     def next_action(self, now: int) -> tuple[str, int]:
         """Return the job supervisor's next action (wait, connect, query, stop or kill) and its deadline."""

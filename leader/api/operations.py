@@ -100,7 +100,7 @@ class LeadershipWaitState:
         The message names the current leader or gives the error of the last failed request.
         """
         if self._last is None or self._last.leader:
-            reason = str(self._last_error or "its leadership ended meanwhile")
+            reason = str(self._last_error or "its leadership ended meanwhile, or is about to expire")
         else:
             reason = self._last.describe_leader("leads it")
         return TimeoutError(f"this node did not lead {election} within {self._timeout:g} s: {reason}")
@@ -222,13 +222,15 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
         """Register the caller's job with the agent, then check that this node is still the leader.
 
         Return the open connection, the agent's response and the job's stop policy, or None if this node no
-        longer leads. `grace_s` is the time that the job will get to exit.
+        longer leads or its lease is about to expire. `grace_s` is the time that the job will get to exit.
         """
         guard = await self._open_guard(election, wait.request_deadline_ns(self.timeout))
         try:
             response = await self._query_leadership(election, wait.request_deadline_ns(self.timeout))
             if response.as_of_now().leader:
-                return guard, response, create_lease_policy(response, guard.lease_ms, grace_s)
+                policy = create_lease_policy(response, guard.lease_ms, grace_s)
+                if policy.may_start(now_ns()):
+                    return guard, response, policy
         except BaseException:
             guard.close()
             raise

@@ -38,7 +38,9 @@ class JobLeadershipClient:
         for_claimed_run: bool = False,
         stops_on_drain: bool = False,
         service: str = "",
+        grace_ms: int | None = None,
     ) -> None:
+        self.grace_ms = grace_ms
         self._for_claimed_run = for_claimed_run
         self._stops_on_drain = stops_on_drain
         self._service = service
@@ -94,13 +96,17 @@ class JobLeadershipClient:
             self.guard.close()
             self.guard = None
 
-    def create_policy(self, lease_ms: int, grace_ms: int | None = None) -> JobStopPolicy:
+    def create_policy(self, lease_ms: int) -> JobStopPolicy:
         """Create the policy that stops a new job before this node's leader lease expires.
 
         `lease_ms` is the lease duration. The job gets SIGTERM `grace_ms` before the lease would expire.
+
+        Raises:
+            UsageError: `grace_ms` exceeds half of the lease duration.
         """
+        check_grace(self.grace_ms, lease_ms)
         lease_ns = lease_ms * MILLISECOND_NS
-        grace_ns = None if grace_ms is None else grace_ms * MILLISECOND_NS
+        grace_ns = None if self.grace_ms is None else self.grace_ms * MILLISECOND_NS
         margin_ns = max(lease_ns // 40, MIN_MARGIN_NS)
         return JobStopPolicy(now_ns(), lease_ns, self.term, self.until_ns, grace_ns, margin_ns)
 
@@ -123,7 +129,7 @@ def check_grace(grace_ms: int | None, lease_ms: int) -> None:
 def try_to_lead(
     lease: JobLeadershipClient, *, retry_unknown: bool
 ) -> tuple[HandoverGuardConnection | None, str]:
-    """Register a running job with the agent if this node is the leader.
+    """Register a running job with the agent if this node leads for longer than the grace period.
 
     Return the connection that keeps the job registered, or else None and the obstacle. That is empty if the
     node merely does not lead. With `retry_unknown`, an election that does not exist is such an obstacle,
@@ -131,6 +137,7 @@ def try_to_lead(
 
     Raises:
         UnknownElection: the election does not exist, and `retry_unknown` is false.
+        UsageError: the grace period is too long for the lease.
     """
     try:
         term = lease.query(now_ns() + REQUEST_TIMEOUT_NS)
@@ -138,7 +145,9 @@ def try_to_lead(
             guard = lease.open_guard(now_ns() + REQUEST_TIMEOUT_NS)
             # The leadership may have moved before the agent knew of this job.
             if term := lease.query(now_ns() + REQUEST_TIMEOUT_NS):
-                return guard, ""
+                if lease.create_policy(guard.lease_ms).may_start(now_ns()):
+                    return guard, ""
+                term, lease.reason = None, "the lease is about to expire, and has not been renewed"
     except AgentUnreachable as error:
         term, lease.reason = None, str(error)
     except UnknownElection as error:
@@ -159,6 +168,7 @@ def wait_to_lead(
 
     Raises:
         UnknownElection: the election does not exist, and `retry_unknown` is false.
+        UsageError: the grace period is too long for the lease.
     """
     began_ns, reported = now_ns(), ""
     while True:

@@ -12,7 +12,7 @@ from leader.base.durations import MILLISECOND_NS
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, UsageError
 from leader.jobs.foreground import STOPPED, ForegroundJobRunner
-from leader.jobs.lease import JobLeadershipClient, check_grace, wait_to_lead
+from leader.jobs.lease import JobLeadershipClient, wait_to_lead
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, open_standard_streams, print_error
@@ -53,15 +53,14 @@ def run(args: ParsedArguments) -> int:
     ignored, has_run = ignored_signals(), False
     while True:
         until_ns = NEVER_NS if timeout_ms is None else now_ns() + timeout_ms * MILLISECOND_NS
-        lease = JobLeadershipClient(path, election, stops_on_drain="--stop-on-drain" in args.values)
+        lease = JobLeadershipClient(
+            path, election, stops_on_drain="--stop-on-drain" in args.values, grace_ms=grace_ms
+        )
         guard = wait_to_lead(lease, until_ns, PROGRAM, retry_unknown=has_run)
         if guard is None:
             print_error(PROGRAM, f"the command was not started: {lease.reason}")
             return STOPPED
-        check_grace(grace_ms, guard.lease_ms)
-        foreground = ForegroundJobRunner(
-            PROGRAM, ignored, lease.create_policy(guard.lease_ms, grace_ms), lease
-        )
+        foreground = ForegroundJobRunner(PROGRAM, ignored, lease.create_policy(guard.lease_ms), lease)
         environment = job_environment(path, election, lease.term, guard.node, guard.cluster)
         result = foreground.run(args.command, environment)
         if not result.stop_reason:

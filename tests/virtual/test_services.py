@@ -27,6 +27,20 @@ def test_service_that_fails_on_the_leader_moves_within_a_minute_and_sends_one_me
     assert f"{metric} 0.0" in second.request("/metrics")[1]
 
 
+@pytest.mark.parametrize("options", ["--service worker", "--service worker --grace 5s", "--forever"])
+def test_command_waits_for_a_renewal_after_its_leader_has_lost_the_majority(cluster, options):
+    """The node still leads during the grace period, but each new copy would be stopped at once."""
+    cluster.start("", ["web1"], lease="10s")
+    leader, worker = cluster.leader(), cluster.daemon()
+    leader.begin(f"leader run {options} -- daemon worker")
+    cluster.wait(seconds=10)
+    leader.cut_links()
+    cluster.wait(seconds=15)
+    assert (len(worker.starts), worker.node) == (1, "")
+    leader.repair_links()
+    cluster.wait_for(lambda: worker.node)
+
+
 def test_service_that_is_broken_everywhere_stops_moving_and_is_reported_once(cluster):
     """Scheduled jobs go on. A deploy of the repair ends the alert without a message about a move."""
     start(cluster, MINUTELY)

@@ -43,6 +43,16 @@ def test_leader_block_exposes_term_and_advancing_deadline(path: Path, clock: Lea
         until(lambda: served.guards() == 0, "the agent knows that the work has ended")
 
 
+def test_block_does_not_start_if_only_its_grace_period_is_left(path: Path) -> None:
+    """It would be told to stop at once, again and again in a loop."""
+    with thread(path, long_lease_source()) as served:
+        served.source.remaining_ms = int(GRACE_S * 1000)
+        client = Client(path, timeout=WAIT_TIMEOUT_S)
+        with pytest.raises(TimeoutError), client.run_while_leader(timeout=0, grace=GRACE_S):
+            pass
+        until(lambda: served.guards() == 0, "the guard is closed")
+
+
 def test_handover_notifies_block_immediately_and_waits_for_its_exit(path: Path) -> None:
     """`on_loss` is called once, well before the deadline. The block then raises when it exits."""
     reasons: list[str] = []
