@@ -26,6 +26,7 @@ def decode_service_report(values: Mapping[str, Any]) -> ServiceReport:
         blocker and require_name(blocker),
         mark and require_name(mark),
         printable(require_string(values.get("leftover", "")), MAX_LEFTOVER_CHARS),
+        bool(values.get("is_drained")),
     )
 
 

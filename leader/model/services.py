@@ -63,6 +63,8 @@ class ServiceReport:
     """Its `FailingMark`. Version 0.5 reports none."""
     leftover: str = ""
     """The name and pid of a process that still runs, although the main process died of a drain's SIGTERM."""
+    is_drained: bool = False
+    """Whether it counts as failing only because a drain has kept it stopped for too long."""
 
     @property
     def is_ready_to_start(self) -> bool:

@@ -27,6 +27,8 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
             cause = f"the leader {service.leader} has no `leader run` for it"
         elif report.leftover:
             cause = f"a drain stopped it on {service.leader}, but its process {report.leftover} has not ended"
+        elif report.is_drained:
+            cause = f"a drain on {service.leader} has stopped it, and has not finished"
         else:
             cause = f"it fails on {service.leader}{_describe_exit(report)}"
         advice = ""

@@ -215,7 +215,8 @@ class ServiceFailoverMonitor:
         for election, name in down.keys() - self._logged_failures:
             report = down[election, name]
             fields = {"election": election, "exit_code": report.exit_code}
-            log.warning("the service %s is %s on this node", name, report.state, extra={"fields": fields})
+            state = "stopped by a drain" if report.is_drained else report.state
+            log.warning("the service %s is %s on this node", name, state, extra={"fields": fields})
         self._logged_failures = set(down)
 
     def _encode_pins(self) -> str:

@@ -47,6 +47,8 @@ ABSENCE_NS = MINUTE_NS
 """Outlasts a restart of the service's unit."""
 ROLLOUT_NS = 10 * MINUTE_NS
 """The absence of a service that only a few other nodes have had. A rollout must not pull the leadership."""
+MAX_DRAINED_NS = 5 * MINUTE_NS
+"""How long a drain may keep a service stopped unreported. It is the default timeout of a drain."""
 REPORT_DELAY_NS = MINUTE_NS
 MIN_TERM_NS = 5000 * MILLISECOND_NS
 """Time for the news that an operator has chosen this leader."""
@@ -107,6 +109,8 @@ class ServiceHandoverPolicy:
         self._waiting_since: dict[tuple[str, str], Instant] = {}
         self._idle_since: dict[str, Instant] = {}
         """Since when a service has been absent or waiting, although this node leads."""
+        self._drained_since: dict[str, Instant] = {}
+        """Since when a drain on this leader has kept a service from starting."""
         self._common_since: dict[str, Instant] = {}
         """Since when most other candidates have had a service."""
         self._stuck: dict[str, tuple[Instant, int]] = {}
@@ -120,7 +124,7 @@ class ServiceHandoverPolicy:
     def is_pending(self) -> bool:
         """Whether this node leads without running all services, so that time alone can change the result."""
         is_down = any(report.is_down or report.leftover for report in self.reports.values())
-        return bool(self._observed.term and (self._idle_since or is_down))
+        return bool(self._observed.term and (self._idle_since or self._drained_since or is_down))
 
     @property
     def is_unused(self) -> bool:
@@ -220,7 +224,10 @@ class ServiceHandoverPolicy:
         active = {name for name, own in observed.local.items() if not own.is_ready_to_start}
         idle = known - active if observed.term else set()
         if observed.drain_phase is DrainPhase.STOPPING_SERVICES:  # they are not meant to run
+            self._drained_since = {name: self._drained_since.get(name, now) for name in idle}
             idle.difference_update(observed.local)
+        else:
+            self._drained_since = {}
         self._idle_since = {name: self._idle_since.get(name, now) for name in idle}
 
     def _own_report(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
@@ -232,12 +239,25 @@ class ServiceHandoverPolicy:
         if now - max(self._idle_since.get(name, now), self._connected_since[name]) >= ABSENCE_NS:
             self._stuck[name] = now, self._stuck.get(name, (now, wall_ms))[1]
         if name not in self._stuck:
-            return report
+            return self._report_if_drained(report, now, wall_ms)
         stuck_at, failed_ms = self._stuck[name]
         if report.is_ready_to_start and now - stuck_at < FAILING_MARK_MS * MILLISECOND_NS:
             return ServiceReport(self._election, name, ServiceState.FAILING, failed_ms=failed_ms)
         del self._stuck[name]
         return report
+
+    def _report_if_drained(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
+        """Report a service as failing while a long drain keeps it stopped, since it then runs nowhere.
+
+        Older agents would ignore a new state, and say that all is well. The report ends with the drain, so it
+        neither marks this node nor causes a hand-over.
+        """
+        name = report.name
+        if now - self._drained_since.get(name, now) <= MAX_DRAINED_NS:
+            return report
+        previous = self.reports.get(name, report)
+        failed_ms = previous.failed_ms if previous.is_drained else wall_ms
+        return ServiceReport(self._election, name, ServiceState.FAILING, failed_ms=failed_ms, is_drained=True)
 
     def _report_with_leftover(self, report: ServiceReport, wall_ms: int) -> ServiceReport:
         """Report a service as failing if a drain has given up waiting for a process that it left behind."""

@@ -38,5 +38,7 @@ def _describe_leader(service: ServiceStatus) -> str:
     report = service.on_leader
     if report and report.is_ready_to_start:
         return f"has not started yet on {service.leader}"
+    if report and report.is_drained:
+        return f"is stopped by a drain on {service.leader}"
     exit_code = f" (exit code {report.exit_code})" if report and report.exit_code is not None else ""
     return f"is {report.state if report else ServiceState.ABSENT} on {service.leader}{exit_code}"

@@ -67,7 +67,7 @@ FIELDS = {
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services"
     " alert_kinds",
-    ServiceReport: "election name state is_stable exit_code failed_ms blocker mark leftover",
+    ServiceReport: "election name state is_stable exit_code failed_ms blocker mark leftover is_drained",
     ServiceStatus: "election name leader is_leader_reporting nodes",
     PublishedLeadershipEndCause: "election term cause reason",
     LeaseResumeScope: "boot machine directory cluster node configuration",

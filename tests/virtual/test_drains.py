@@ -4,7 +4,7 @@ import pytest
 
 from tests.virtual.agent_views import TWO_NODES
 from tests.virtual.job_helpers import recent
-from tests.virtual.service_helpers import MINUTELY, begin_long_job, start
+from tests.virtual.service_helpers import MINUTELY, begin_long_job, start, states
 
 with_both_commands = pytest.mark.parametrize("command", ["leader pause --drain", "leader step-down --drain"])
 
@@ -124,6 +124,39 @@ def test_stopped_service_stays_stopped_if_another_job_delays_the_drain(cluster):
     cluster.wait(seconds=25)
     assert (leader.leads(), worker.clean_stops, len(worker.starts)) == (True, 1, 1)
     assert (cluster.wait_for_process(drain).result, report.result) == (0, 0)
+
+
+@pytest.mark.parametrize("ending", ["finished", "cancelled"])
+def test_service_that_a_long_drain_keeps_stopped_is_reported_and_leaves_no_mark(cluster, ending):
+    """The scheduler stops at once, and the drain waits for the worker's task."""
+    leader = start(cluster, services=("worker", "scheduler"), names=TWO_NODES)
+    (follower,) = cluster.followers()
+    cluster.daemon().stop_s = 420
+    drain = leader.begin("leader pause --drain --timeout 2h")
+    cluster.wait(seconds=295)
+    assert leader.problems() == []
+    cluster.wait(seconds=110)
+    cluster.alerts.expect(f"service scheduler is down: a drain on {leader} has stopped it")
+    assert [machine.run("leader health").result for machine in cluster.machines] == [1, 1]
+    assert f"scheduler is stopped by a drain on {leader}" in follower.terminal_output("leader status")
+    if ending == "cancelled":
+        drain.kill()
+    cluster.wait(minutes=3)
+    cluster.alerts.expect("service scheduler runs again")
+    assert cluster.daemon("scheduler").node == (leader if ending == "cancelled" else follower).name
+    assert sorted(states(follower, "scheduler").values()) == ["running", "waiting"]
+
+
+def test_pause_succeeds_if_only_the_release_of_the_lease_outlasts_the_timeout(cluster):
+    """The sender runs under `leader run`. The release waits for it, but the drain does not."""
+    cluster.start("", ["web1"], lease="10s")
+    leader, batch = cluster.leader(), cluster.daemon("batch")
+    batch.stop_s = 2
+    leader.begin("leader run -- daemon batch")
+    cluster.wait(seconds=15)
+    variables = f"LEADER_ELECTION=default LEADER_TERM={batch.copies[-1].environment['LEADER_TERM']}"
+    leader.output_of(f"sh -c '{variables} leader pause --drain --timeout 1s'")
+    assert (leader.leads(), batch.clean_stops) == (False, 1)
 
 
 @pytest.mark.parametrize(("option", "exit_code"), [("", 0), ("--timeout 5m", 1)])

@@ -337,6 +337,22 @@ def test_forgiven_service_that_does_not_start_on_the_leader_is_down_after_a_minu
     assert node.policy.reports["worker"].is_down
 
 
+@pytest.mark.parametrize("state", [WAITING, FORGIVEN], ids=["unmarked", "forgiven"])
+@pytest.mark.parametrize("ended", ["drain_phase", "term"])
+def test_drained_service_is_down_from_five_minutes_until_the_drain_or_the_term_ends(state, ended):
+    """The time counts from its own stop. It causes no hand-over, and its mark is unchanged afterwards."""
+    node = Node(worker(RUNNING), b=worker(WAITING))
+    node.observed["drain_phase"] = DrainPhase.STOPPING_SERVICES
+    node.run(400)
+    node.own = worker(state)
+    assert (node.run(300), node.policy.reports, node.policy.is_pending) == (None, reports(node.own), True)
+    assert node.run(10) is None
+    report = node.policy.reports["worker"]
+    assert (report.is_down, report.is_drained, report.failed_ms) == (True, True, 701_000)
+    del node.observed[ended]
+    assert (node.run(10), node.policy.reports) == (None, reports(node.own))
+
+
 def test_leftover_process_counts_as_down_once_its_drain_is_over_but_causes_no_move():
     """A hand-over would kill it."""
     node = Node(worker({"state": RUNNING, "leftover": "celery (pid 7)"}), b=worker(WAITING))
