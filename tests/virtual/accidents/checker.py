@@ -80,8 +80,6 @@ class PromiseChecker:
         self._began_ms = cluster.wall_ms()
         self._display_violations: dict[tuple[Rule, str], Violation] = {}
         self._had_spare_ms = self._began_ms
-        self._excuses: dict[str, Limit] = {}
-        """The jobs whose lost runs fall under an exception."""
 
     # What has happened.
 
@@ -107,7 +105,7 @@ class PromiseChecker:
 
     def _is_stopped(self, job: str) -> bool:
         """Return whether the job has not started since a run was due, for longer than the delay."""
-        overdue = self.due_runs(job, MISSED_DELAY_MS)
+        overdue = [due_ms for due_ms in self.due_runs(job, MISSED_DELAY_MS) if not self._excuse(job, due_ms)]
         return bool(overdue) and overdue[-1] > max(self.starts_by_run(job), default=0)
 
     def _unreported_runs(self, job: str, alarms: AlarmLog) -> Iterator[int]:
@@ -123,13 +121,10 @@ class PromiseChecker:
         # If any cron works, the leadership moves there, and the new leader reports the run.
         if job == IS_LEADER_JOB and self.faults.affects_all(Fault.HUNG_CRON, due_ms, due_ms):
             return Limit.IS_LEADER_NOT_CALLED
-        return self._excuses.get(job)
-
-    def _note_exceptions(self) -> None:
-        machines = self._cluster.machines
         # A line that is installed nowhere looks like a job that was retired.
-        if not any((machine.root / "etc/cron.d/jobs").exists() for machine in machines):
-            self._excuses = dict.fromkeys(JOBS, Limit.NOT_CALLED)
+        if self.faults.affects_all(Fault.NO_CRONTAB, due_ms, due_ms):
+            return Limit.NOT_CALLED
+        return None
 
     # Rule 3.
 
@@ -137,10 +132,7 @@ class PromiseChecker:
         """Compare what each responsive agent shows with what is really going on."""
         cluster = self._cluster
         self.faults.observe()
-        self._note_exceptions()
-        stopped = [
-            job for job in JOBS if job not in (IS_LEADER_JOB, *self._excuses) and self._is_stopped(job)
-        ]
+        stopped = [job for job in JOBS if job != IS_LEADER_JOB and self._is_stopped(job)]
         if sum(map(_could_run_jobs, cluster.machines)) > 1:
             self._had_spare_ms = cluster.wall_ms()
         for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):

@@ -27,9 +27,8 @@ def run_log_faults(cluster, *, were_all_disks_full: bool = False) -> Iterator[st
             complete_logs.append([row for row in rows if row["started_ms"] < settled_ms])
             if complete_logs[-1] != complete_logs[0]:
                 yield f"the log of {machine} differs from another, although neither has a gap"
-        # Misses that are recorded together can push each other out of the history before any node sees them.
-        elif not were_all_disks_full and not any(row["state"] == "missed" for row in rows):
-            yield f"the log of {machine} has a gap"
+        elif not were_all_disks_full:
+            yield f"the log of {machine} has a gap from {utc_iso(gaps[0].start)} to {utc_iso(gaps[0].stop)}"
         for name in JOBS:
             job_rows = [row for row in rows if row["job"] == name]
             faults = _compare(cluster, name, job_rows, gaps if were_all_disks_full else [])

@@ -10,6 +10,7 @@ from datetime import datetime
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.notifications import ALERT_DELAY_MS, JOB_RECOVERY, RECOVERY
+from tests.virtual.accidents.run_logs import RESULT_DELAY_MS
 from tests.virtual.accidents.workload import IS_LEADER_JOB, JOBS, last_due_ms
 
 NODES = r"(?P<nodes>web\d(?:, web\d)*)"
@@ -32,6 +33,7 @@ ALARMS = {
 }
 """By the words of an alarm, the fault that it reports. Each node that they name must have that fault."""
 TIME = re.compile(r" at (\d{4}-\S+Z)")
+FAILURE = re.compile(r"failed on (?P<node>\w+) with exit code (?P<code>\d+)")
 INTERRUPTION = re.compile(r"was (?:interrupted|not started) on (\w+)")
 INTERRUPTING_FAULTS = (Fault.AGENT, Fault.NO_MAJORITY, Fault.DISK)
 
@@ -85,17 +87,33 @@ class NotificationChecker:
 
     def _is_job_alarm_true(self, job: str, line: str, at_ms: int) -> bool:
         outcome, run_ms = line.removeprefix(f"{job} "), _time_ms(line)
-        if failure := re.match(r"failed on (\w+)", outcome):
-            starts = self._cluster.job(job).starts
-            return any(it.exit_code and it.node == failure[1] and it.at_ms <= at_ms for it in starts)
+        if failure := FAILURE.match(outcome):
+            has_failed = self._has_failed(job, failure["node"], int(failure["code"]), run_ms)
+            is_over = self._has_succeeded(job, run_ms, at_ms - RESULT_DELAY_MS)
+            return has_failed and run_ms <= at_ms and (not is_over or bool(JOB_RECOVERY.search(outcome)))
         if outcome.startswith("was missed"):
             return self._was_missed(job, run_ms - run_ms % MINUTE_MS)
         if outcome.startswith("missed its scheduled run"):
             return self._was_missed(job, last_due_ms(job, run_ms))
         if interruption := INTERRUPTION.match(outcome):
-            affected = (self._faults.nodes_with(fault, until_ms=at_ms) for fault in INTERRUPTING_FAULTS)
+            # The line has the time at which the run was last seen, and no run lasts a minute.
+            until_ms = min(run_ms + MINUTE_MS, at_ms)
+            affected = (self._faults.nodes_with(fault, run_ms, until_ms) for fault in INTERRUPTING_FAULTS)
             return any(interruption[1] in nodes for nodes in affected)
         return bool(JOB_RECOVERY.match(outcome))
+
+    def _has_failed(self, name: str, node: str, exit_code: int, ended_ms: int) -> bool:
+        """Return whether a run ended with this exit code, on this node and at this time."""
+        job = self._cluster.job(name)
+        runs = (it for it in job.finished if (it.node, it.exit_code) == (node, exit_code))
+        # The product adds the duration to the time of the call, which may have waited for a leader.
+        return any(abs(it.tick_ms + job.duration_s * SECOND_MS - ended_ms) < RESULT_DELAY_MS for it in runs)
+
+    def _has_succeeded(self, name: str, since_ms: int, until_ms: int) -> bool:
+        """Return whether a successful run ended in a period."""
+        job = self._cluster.job(name)
+        successes_ms = (it.at_ms + job.duration_s * SECOND_MS for it in job.finished if not it.exit_code)
+        return any(since_ms <= ended_ms <= until_ms for ended_ms in successes_ms)
 
     def _is_run_in_doubt(self, due_ms: int) -> bool:
         """Return whether an `is-leader` run was lost, or its node had no majority when it was due.
@@ -117,9 +135,7 @@ class NotificationChecker:
     def _has_job_alarm_ended(self, line: str, failed_ms: int, at_ms: int) -> bool:
         if "is no longer" in line:
             return self._faults.affects_all(Fault.NO_CRONTAB, failed_ms, at_ms)
-        job = self._cluster.job(line.partition(" ")[0])
-        successes_ms = (it.at_ms + job.duration_s * SECOND_MS for it in job.starts if not it.exit_code)
-        return any(failed_ms <= ended_ms <= at_ms for ended_ms in successes_ms)
+        return self._has_succeeded(line.partition(" ")[0], failed_ms, at_ms)
 
 
 def _read_alarm(line: str) -> tuple[Fault | None, set[str]]:
