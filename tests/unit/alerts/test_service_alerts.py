@@ -77,6 +77,16 @@ def test_open_alert_moves_back_when_an_older_sender_returns(cluster):
     assert run(cluster, **WITH_OLDER_NODE) == ["mailer recovered", "worker recovered"]
 
 
+def test_open_alert_replaces_a_closed_one_when_it_moves(cluster):
+    """The service has failed before under the other key. Its alarm is not repeated."""
+    assert run(cluster, "mailer") == ["mailer service-down"]
+    assert run(cluster) == ["mailer recovered"]
+    assert run(cluster, "mailer", **WITH_OLDER_NODE) == ["mailer service-down"]
+    assert run(cluster, "mailer") == []
+    assert open_tables(cluster) == ["declared-alerts"]
+    assert run(cluster) == ["mailer recovered"]
+
+
 def test_move_of_a_service_is_not_repeated_after_an_upgrade(cluster):
     """The follower stays marked for an hour."""
     marked = (replace(FAILING, failed_ms=cluster.now_ms),)
