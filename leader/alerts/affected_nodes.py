@@ -37,8 +37,9 @@ def with_earlier_subjects(state: ClusterState, problem: Problem, earlier: Proble
 
 
 def vanished_jobs(state: ClusterState, problem: Problem) -> list[str]:
-    """Return those of a problem's jobs that are in no crontab any more."""
-    return [job for job in problem.jobs if (job, problem.election) not in state.lines]
+    """Return those of a problem's jobs that are in no crontab any more, not even for another election."""
+    scheduled = {job for job, _ in state.lines} if problem.jobs else ()
+    return [job for job in problem.jobs if job not in scheduled]
 
 
 def _affected_nodes(problem: Problem) -> Sequence[str]:

@@ -17,14 +17,18 @@ class CrontabJobs:
         self._keys = None
 
     def is_in_crontab(self, key: JobKey) -> bool:
-        """Return whether the job is in any node's crontab. A cache keeps this from delaying job starts."""
+        """Return whether the job is in any node's crontab."""
+        return key in self.job_keys()
+
+    def job_keys(self) -> frozenset[JobKey]:
+        """Return the jobs in all nodes' crontabs. A cache keeps this from delaying job starts."""
         if self._keys is None:
             nodes = self._cluster.inventories().values()
             inventories = {id(node.inventory): node.inventory for node in nodes}
             # The problem rules ignore the lines of users who may not run jobs. A job that is started through
             # sudo from such a line would otherwise count as removed, and its failures would raise no alert.
             self._keys = frozenset(key for each in inventories.values() if each for key in each.lines_by_job)
-        return key in self._keys
+        return self._keys
 
     def may_be_due(self, key: JobKey, after_ms: int, until_ms: int) -> bool:
         """Return False only if this node's lines certainly had no run due in (`after_ms`, `until_ms`]."""

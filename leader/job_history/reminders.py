@@ -23,6 +23,8 @@ def describe_inactive_jobs(
         if at_ms is not None and abs(now_ms - at_ms) < DAY_MS and not _was_cleared(history.get(key)):
             removed.add(key[0])
         yield
+    if removed:  # a job that has moved to another election is removed only from its old one
+        removed -= {job for job, _ in history.crontabs.job_keys()}
     sentences = [f"{names_are(sorted(disabled))} disabled indefinitely"] if disabled else []
     if removed:
         sentences.append(f"{list_names(sorted(removed))} left all crontabs in the last 24 hours")

@@ -35,3 +35,19 @@ def test_named_job_is_mentioned_for_a_day_after_its_removal(cluster):
     assert "; db-statistics left all crontabs" in health(node)
     node.step_clock(600)
     assert "db-statistics" not in health(node)
+
+
+def test_job_that_moves_to_another_election_is_not_mentioned_as_removed(cluster):
+    """Its disable stays in the old election, so it runs again."""
+    line = "* * * * * root LEADER_JOB=index LEADER_ELECTION={} index\n"
+    cluster.start(GUARD + line.format("default"), ["web1"], more="[elections.default]\n[elections.batch]")
+    node = cluster.leader()
+    cluster.wait(minutes=1)
+    node.output_of("leader job disable index")
+    node.write_crontab(GUARD + line.format("batch"))
+    cluster.wait(minutes=1)
+    assert "index" not in health(node)
+    assert cluster.job("index").minutes == ["01:56", "01:57"]
+    node.write_crontab(RARE)
+    cluster.wait(minutes=1)
+    assert "; index left all crontabs" in health(node)

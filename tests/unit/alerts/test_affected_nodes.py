@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.alerts.affected_nodes import vanished_jobs
 from leader.model.cluster_state import NodeConditions
 from leader.model.inventory import CrontabIssue
 from leader.model.node_cron import NodeCronSnapshot
@@ -116,3 +117,9 @@ def test_end_of_differing_crontabs_names_the_jobs_that_are_gone(cluster, end, su
     end(cluster)
     cluster.run(3)
     assert cluster.summaries[1:] == [f"prod: resolved: {summary}"]
+
+
+def test_job_that_has_moved_to_another_election_has_not_vanished(cluster):
+    """The crontabs of its old election differed during the deploy."""
+    drift = Problem("drift", "", election="old", jobs=("billing", "night"))
+    assert vanished_jobs(cluster.state("a"), drift) == ["billing"]
