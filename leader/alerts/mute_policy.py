@@ -71,10 +71,14 @@ class MutePolicy:
             elif entry.mute.until_ms <= now_ms + CLOCK_TOLERANCE_MS:
                 self._ended_ms[entry.mute.job] = entry.mute.until_ms
 
+    def is_muted(self, job: str) -> bool:
+        """Return whether the job or the whole cluster is muted."""
+        return "" in self._muted or job in self._muted
+
     def effect(self, alert: Alert, receiver: str, *, is_detected: bool) -> MuteEffect:
         """Return how to treat an alert for `receiver`. `is_detected` is whether its problem exists now."""
         job = alert.problem.job
-        if "" in self._muted or job in self._muted:
+        if self.is_muted(job):
             return MuteEffect.HOLD
         ended_ms = max(self._ended_ms.get("", -1), self._ended_ms.get(job, -1))
         last = alert.deliveries.get(receiver)

@@ -5,6 +5,7 @@ import pytest
 from leader.base.steps import run_at_once
 from tests.simulation.alert_cluster import AlertCluster, CronEntry, update_engine
 from tests.unit.alerts.test_engine import NIGHT, SYNC, sent
+from tests.unit.alerts.test_mute_policy import mute
 
 MAIL = CronEntry("mail", 5)
 
@@ -40,6 +41,14 @@ def test_recovery_waits_at_most_fifteen_minutes(next_leader):
 def test_recovery_does_not_wait_for_a_job_that_is_not_due_in_time():
     """That job runs again tomorrow."""
     assert sent(after_outage(NIGHT), 2) == ["recovered"]
+
+
+@pytest.mark.parametrize(("mute_minutes", "expected"), [(60, ["recovered"]), (1, [])])
+def test_recovery_does_not_wait_for_a_muted_job(mute_minutes, expected):
+    """It does wait if the mute has ended."""
+    cluster = after_outage()
+    mute(cluster, mute_minutes, "mail")
+    assert sent(cluster, 2) == expected
 
 
 def test_recovery_does_not_wait_for_an_old_failure():
@@ -84,10 +93,11 @@ def test_failure_during_the_delivery_of_a_healed_one_is_reported():
     for result in ("failed", "done"):
         cluster.results["sync"] = result
         cluster.run(1)
-    (healed,) = run_at_once(engine.due(cluster.state("a"), "pager", 0))
+    uptime_ms = cluster.now_ms - cluster.machines["a"].booted_ms
+    (healed,) = run_at_once(engine.due(cluster.state("a"), "pager", uptime_ms))
     assert (healed.reports_problem, healed.is_final) == (True, True)
     cluster.record("sync", "failed", cluster.now_ms + 30_000)
-    update_engine(engine, cluster.state("a"), cluster.now_ms - cluster.machines["a"].booted_ms)
+    update_engine(engine, cluster.state("a"), uptime_ms)
     run_at_once(engine.record_delivery("pager", [healed], cluster.now_ms))
     cluster.is_receiver_up = True
     assert sent(cluster, 1) == ["failed"]
