@@ -100,7 +100,7 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
     problem, resolution = notification.alert.problem, notification.alert.resolution
     fault = _fill(problem.properties.alarm, state, problem)
     if problem.kind == ProblemKind.LATE_START:
-        return Clause(Urgency.RESOLVED, fault)
+        return Clause(Urgency.HEALS_ITSELF if _has_run_failed(state, problem) else Urgency.RESOLVED, fault)
     if resolution is None and problem.kind == ProblemKind.MISSED and not problem.is_plain:
         return _describe_miss(state, problem)
     if resolution is None:
@@ -115,6 +115,12 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
     else:
         urgency = Urgency.RESOLVED if notification.is_final else Urgency.HEALS_ITSELF
     return Clause(urgency, f"{fault}, and {text}", plural=f"{fault}, and {plural}")
+
+
+def _has_run_failed(state: ClusterState, problem: Problem) -> bool:
+    job = state.jobs.get((problem.job, problem.election))
+    failures = job.with_lost_runs_interrupted(state.alive).unresolved_failures if job else ()
+    return any(run.nonce == problem.run for run in failures)
 
 
 def describe_job_ending(notification: Notification, resolution: AlertResolution) -> tuple[str, str]:

@@ -38,10 +38,11 @@ def overtaken_failure(
     """Return the unreported failure of a job that succeeded again before the failure was noticed.
 
     Such a failure can still be found because a job's history always keeps the last failed run.
+    Manual runs are left out, as in `is_healed_manual_failure`.
     """
     if current_failure(state, job) is not None:
         return None
-    failures = [run for run in job.failures if is_reportable(state, job, run)]
+    failures = [run for run in job.failures if not run.is_manual and is_reportable(state, job, run)]
     if not failures:
         return None
     name, election = job.key
@@ -53,6 +54,32 @@ def overtaken_failure(
     if reported is not None and reported.state in FAILURE_KINDS:
         known_ms = reported.ended_ms
     return failure_problem(state, job, run) if run.ended_ms > known_ms and not state.is_removed(job) else None
+
+
+def is_healed_manual_failure(state: ClusterState, alert: Alert) -> bool:
+    """Return whether an alert is about a manual run, and the job has succeeded since.
+
+    Whoever started the run has seen it fail, and nothing is left to do. So an unsent alert is withdrawn.
+
+    An alert names only its job's latest failure, so it may also stand for an earlier, scheduled one.
+    `overtaken_failure` raises that again, but only while the history has it. Otherwise the alert must stay.
+    """
+    problem = alert.problem
+    job = state.jobs.get((problem.job, problem.election))
+    if job is None or problem.kind not in FAILURE_KINDS or (run := job.find(problem.run)) is None:
+        return False
+    return run.is_manual and job.has_succeeded_since(run) and job.covers(alert.raised_ms, state.now_ms)
+
+
+def may_have_missed_run(state: ClusterState, job: JobHistory, until_ms: int) -> bool:
+    """Return whether a job may have been due between its latest recorded run and `until_ms`."""
+    since_ms = max((run.started_ms for run in job.runs), default=until_ms)
+    if since_ms >= until_ms or state.is_removed(job):
+        return False
+    lines = {line for node in state.inventories.values() for line in node.job_lines(*job.key)}
+    if not lines:
+        return job.was_in_crontab  # its crontab has not been scanned yet
+    return any(any(line.due_times(since_ms, until_ms)) for line in lines)
 
 
 def was_open_for(alert: Alert, failure: Problem, now_ms: int) -> bool:

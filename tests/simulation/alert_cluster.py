@@ -245,8 +245,6 @@ class AlertCluster:
         machine, state = self.machines[name], self.state(name)
         run_at_once(self.removed_jobs.update(state))
         update_engine(machine.engine, state, self.now_ms - machine.booted_ms)
-        if machine.engine.is_settled:
-            run_at_once(machine.schedule_checker.check(state))
         if self.is_receiver_up and name in self.notifiers:
             due = run_at_once(machine.engine.due(state, "pager", self.now_ms - machine.booted_ms))
             self.messages += [(self.now_ms, entry) for entry in due]
@@ -254,6 +252,8 @@ class AlertCluster:
                 of_jobs = run_at_once(job_problems(state))
                 self.summaries.append(run_at_once(format_summary(state, due, of_jobs)))
             run_at_once(machine.engine.record_delivery("pager", due, state.now_ms))
+        if machine.engine.is_settled:
+            run_at_once(machine.schedule_checker.check(state))
 
 
 def update_engine(engine: AlertEngine, state: ClusterState, uptime_ms: int) -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.alerting import run_job
 
 GUARD = "SHELL=/usr/bin/leader-once\n"
 
@@ -50,3 +51,42 @@ def test_outage_that_fails_twenty_jobs_sends_at_most_five_recoveries(cluster, pe
         alarm, *_, recovery = (sent for sent in cluster.alerts.received if job in sent.jobs)
         assert alarm.at_ms - failed_ms < 100 * SECOND_MS
         assert 0 < recovery.at_ms - succeeded_ms < 17 * MINUTE_MS
+
+
+@pytest.mark.parametrize("boot_time", ["03:00:20", "03:20:20"])
+def test_delayed_recovery_is_not_sent_after_a_power_cut_that_cost_a_run(cluster, boot_time):
+    """The job has failed twice, so its recovery is due after an hour, which ends during the outage."""
+    cluster.start("0 3 * * * root leader once rates -- rates\n", ["web1"])
+    node = cluster.leader()
+    for exit_code, seconds in ((1, 30), (0, 70), (1, 30), (0, 30)):
+        run_job(node, "rates", exit_code)
+        cluster.wait(seconds=seconds)
+    assert "resolved" not in cluster.alerts.take()[-1].summary
+    node.power_off()
+    cluster.wait_until(boot_time)
+    node.boot()
+    cluster.wait(minutes=5)
+    cluster.alerts.expect("rates was missed")
+
+
+@pytest.mark.parametrize("crash_after_s", [20, 55])
+@pytest.mark.parametrize("names", [["web1"], ["web1", "web2"]], ids=["reboot", "failover"])
+def test_late_start_is_not_called_resolved_after_a_crash_during_the_run(cluster, names, crash_after_s):
+    """It shares one message with the interruption."""
+    cluster.job("pay").duration_s = 600
+    cluster.start(f"{GUARD}0 2 * * * root LEADER_JOB=pay LEADER_CATCH_UP=1h pay\n", names, launcher=True)
+    cluster.wait_until("01:57")
+    for machine in cluster.machines:
+        machine.power_off()
+    cluster.wait_until("02:10:20")
+    for machine in cluster.machines:
+        machine.boot()
+    cluster.wait_for(lambda: cluster.job("pay").starts, within_s=600)
+    cluster.wait(seconds=crash_after_s)
+    leader = cluster.leader()
+    leader.power_off()
+    if len(names) == 1:
+        leader.boot()
+    cluster.wait(minutes=3)
+    (sent,) = cluster.alerts.expect("pay was interrupted", "pay missed its scheduled run")
+    assert "resolved" not in sent.summary
