@@ -212,9 +212,8 @@ class JobSupervisor:
         if self._lease is None and not self._policy.stop_reason:
             self._done = True
         elif processes.has_children():
-            self._terminate_readers(
-                self._deferred_readers.pop_all()
-            )  # SIGKILL must not be their first signal
+            # SIGKILL must not be their first signal.
+            self._terminate_readers(self._deferred_readers.pop_all())
             self._signal_stop()
 
     def _stop_slowly(self, reason: str) -> None:
