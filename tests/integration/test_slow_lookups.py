@@ -117,6 +117,9 @@ def test_hung_lookups_delay_only_the_post_requests_of_other_users(
     """Each kind of user requests every route of the router, so a new route needs no change here."""
     reads, posts = (asyncio.run(route_paths(tmp_path, method)) for method in ("GET", "POST"))
     run_job(node, "default", 1, b"output")
+    # The operator deletes another job's output, or there would be none left to deny to the guest.
+    run_job(node, "other", 1, b"output")
+    posts = [path.replace("default/delete-output", "other/delete-output") for path in posts]
     waiting = {(uid, path): send(uid, "POST", path) for uid in (GUEST, JOB_USER, OPERATOR) for path in posts}
     for path in reads:
         for uid in (ROOT, GUEST, JOB_USER, OPERATOR):
