@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from tests.e2e.released import install_release
-from tests.e2e.test_released_records import hand_over, output_of
+from tests.e2e.test_released_records import output_of
 from tests.integration.long_leases import unstarted_cluster
 from tests.support.logged_jobs import finish_job, guarded_job
 from tests.support.output_search import SECRET, files_with_secret, keys_with_secret
@@ -23,7 +23,10 @@ def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(
     with unstarted_cluster("ab", 10, more=f"[jobs]\nkeep_output = true\n{setting}") as cluster:
         (old, new), urls = cluster.nodes.values(), cluster.quorum.urls
         old.program = install_release(tmp_path, commit).command
-        hand_over(cluster, old)
+        old.start()
+        until(old.leads, "the old node leads")
+        new.start()
+        until(cluster.all_listen, "both nodes are subscribed to all servers")
         with guarded_job(old, "report", f"echo {SECRET}; exit 3") as guard:
             finish_job(guard)
         until(lambda: files_with_secret(old.state) and files_with_secret(new.state), "both nodes store it")
