@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import RELEASES_WITH_SETUP, install_release
+from tests.e2e.released import RELEASES_WITH_RUN_LOG, RELEASES_WITH_SETUP, install_release
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.shell import Shell, network, shells
@@ -151,6 +151,7 @@ def test_join_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_
     """Each version joins with the other's token, and this one takes over the released version's files."""
     (released,) = install_release(tmp_path, commit).command
     first, second = nodes
+    both_log = commit in RELEASES_WITH_RUN_LOG
     for creator, joiner in ((released, "leader"), ("leader", released)):
         assert first.run(f"rm -f /etc/leader/*; {creator} setup {ADDRESS}").code == 0
         token = first.run(f"{creator} setup --token").said.strip()
@@ -158,7 +159,7 @@ def test_join_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_
         assert answer.code == 0, answer.said
         for node in nodes:
             assert "stays at generation 1" in node.run(f"echo {token} | leader setup --join").said
-        assert (logs_output(first), logs_output(second)) == (creator == "leader", False)
+        assert (logs_output(first), logs_output(second)) == (both_log or creator == "leader", both_log)
 
 
 def logs_output(node: Shell) -> bool:
