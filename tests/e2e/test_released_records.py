@@ -1,7 +1,7 @@
 """Job records, inventories and alerts in a cluster of one released agent and one current agent."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 
 import pytest
@@ -34,13 +34,17 @@ RETRY_OPTIONS = "--retries", "1", "--retry-delay", "0"
 both_directions = pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param(commit, marks=pytest.mark.xdist_group(f"released-records-{commit}"))
-        for commit in RELEASES_WITH_RECORDS
-    ],
+def grouped(commits: Iterable[str]) -> list:
+    """Return the parameters that keep each release's tests in one worker."""
+    return [pytest.param(it, marks=pytest.mark.xdist_group(f"released-records-{it}")) for it in commits]
+
+
+without_alert_threshold = pytest.mark.parametrize(
+    "commit", grouped(it for it in RELEASES_WITH_RECORDS if it not in RELEASES_WITH_RUN_LOG), indirect=True
 )
+
+
+@pytest.fixture(scope="module", params=grouped(RELEASES_WITH_RECORDS))
 def commit(request: pytest.FixtureRequest) -> str:
     """Each release that has shared records. Their tests run side by side."""
     return request.param
@@ -285,6 +289,7 @@ def fail_with_threshold(node: Node, threshold: int) -> None:
 
 
 @pytest.mark.parametrize("cluster", ["20s"], indirect=True)
+@without_alert_threshold
 def test_alert_threshold_counts_as_one_on_a_released_agent(cluster: Cluster) -> None:
     """It reads an inventory with the option, and accepts a result with it."""
     new, old = cluster.nodes["new"], cluster.nodes["old"]
@@ -297,6 +302,7 @@ def test_alert_threshold_counts_as_one_on_a_released_agent(cluster: Cluster) -> 
 
 
 @pytest.mark.parametrize("cluster", ["20s"], indirect=True)
+@without_alert_threshold
 def test_released_agents_alert_about_a_tolerated_failure_is_not_falsely_resolved(
     cluster: Cluster, pager: Receiver, commit: str
 ) -> None:
