@@ -310,6 +310,7 @@ JOBS = (
         "has LEADER_SUMMARY (one line), LEADER_TEXT (a line for each problem) and LEADER_JOBS (the affected "
         "jobs). Try them with leader config test-alert.",
         """['curl -fsS -H "Title: $LEADER_SUMMARY" --data-raw "$LEADER_TEXT" https://ntfy.example.org/ops']""",
+        variable="LEADER_ON_TROUBLE",
     ),
     ConfigKeyDoc(
         "keep_output",
@@ -318,6 +319,7 @@ JOBS = (
         "Whether the last 8 KiB of a failed run's output are kept on the Redis servers and on every node. "
         "Anyone who has the servers' password can read them. leader setup enables it for its own servers.",
         "true",
+        variable="LEADER_KEEP_OUTPUT",
     ),
     ConfigKeyDoc(
         "log_output",
@@ -326,6 +328,7 @@ JOBS = (
         "Whether this node keeps up to 128 KiB of the output of each attempt, for up to 35 days. It needs "
         "keep_output. Anyone who has the servers' password can read the output. Turning it off deletes it.",
         "true",
+        variable="LEADER_LOG_OUTPUT",
     ),
 )
 
@@ -336,6 +339,7 @@ API = (
         "nothing is served on TCP",
         "The address of the web page, the metrics and the read-only HTTP API. It has no authentication.",
         '"127.0.0.1:8009"',
+        variable="LEADER_LISTEN",
     ),
     ConfigKeyDoc(
         "group",

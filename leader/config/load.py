@@ -345,7 +345,7 @@ def _fitness(table: TomlTableReader) -> HealthCheckConfig:
 def _api(table: TomlTableReader) -> ApiConfig:
     defaults = ApiConfig()
     api = ApiConfig(
-        listen=table.take("listen", rules.host_and_port, defaults.listen),
+        listen=table.take("listen", rules.host_and_port, defaults.listen, "LEADER_LISTEN"),
         group=table.take("group", rules.text, defaults.group),
         socket_mode=table.take("socket_mode", rules.file_mode, defaults.socket_mode),
     )
@@ -357,9 +357,9 @@ def _jobs(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> JobsConfig:
     defaults = JobsConfig()
     jobs = JobsConfig(
         users=table.take("users", rules.texts, defaults.users),
-        on_trouble=table.take("on_trouble", rules.texts, defaults.on_trouble),
-        keep_output=table.take("keep_output", rules.flag, defaults.keep_output),
-        log_output=table.take("log_output", rules.flag, defaults.log_output),
+        on_trouble=table.take("on_trouble", rules.texts, defaults.on_trouble, "LEADER_ON_TROUBLE"),
+        keep_output=table.take("keep_output", rules.flag, defaults.keep_output, "LEADER_KEEP_OUTPUT"),
+        log_output=table.take("log_output", rules.flag, defaults.log_output, "LEADER_LOG_OUTPUT"),
     )
     table.reject_unknown_keys()
     if jobs.log_output and not jobs.keep_output:

@@ -22,12 +22,12 @@ from leader.config.model import (
     WatchdogConfig,
 )
 
+_WIDTH = 108
 HEAD = f"""\
 # The configuration of this node's leader agent. To set a key, remove the # in front of it.
 # Check it with `leader config check`, see what is in effect with `leader config show`.
-# Environment overrides: {", ".join(VARIABLES)}.
+{textwrap.fill(f"# Environment overrides: {', '.join(VARIABLES)}.", _WIDTH, subsequent_indent="# ")}
 """
-_WIDTH = 108
 
 
 def example() -> str:

@@ -19,6 +19,7 @@ _VARIABLE_PREFIXES = ("LEADER_", "CREDENTIALS_DIRECTORY")
 _MAX_VALUE_CHARS = 80
 _SECRETS = ("password", "pass", "pwd", "secret", "auth", "token", "credential")
 """Words that mark a key as secret, even if it is misspelled."""
+_FLAGS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 
 
 @dataclass(slots=True)
@@ -97,6 +98,13 @@ def _escape_invisible(text: str) -> str:
     return "".join(char if char.isprintable() else ascii(char)[1:-1].replace("x", "u00") for char in text)
 
 
+def _as_toml_value(text: str, default: object) -> object:
+    """Convert a variable to the type of its key's default. A list gets the whole text as its only item."""
+    if isinstance(default, bool):
+        return _FLAGS.get(text.strip().lower(), text)
+    return [text] if isinstance(default, tuple) else text
+
+
 class TomlTableReader:
     """A validating reader for one TOML table. `path` is its dotted name, empty at the top level."""
 
@@ -122,7 +130,9 @@ class TomlTableReader:
         self._known.append(key)
         from_environment = self._diagnostics.environ.get(variable)
         if from_environment:
-            return self._parse(self.key(key), variable, from_environment, rule, default)
+            return self._parse(
+                self.key(key), variable, _as_toml_value(from_environment, default), rule, default
+            )
         if key not in self._values:
             return default
         return self._parse(self.key(key), "", self._values[key], rule, default)

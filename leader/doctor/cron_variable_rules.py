@@ -10,7 +10,7 @@ from leader.base.shell_parser import (
     ShellToken,
     TextEdit,
 )
-from leader.config.keys import VARIABLES
+from leader.config.keys import API, JOBS, VARIABLES
 from leader.cron.guarded_lines import (
     ASSIGNMENT,
     WRAPPERS,
@@ -28,9 +28,11 @@ from leader.doctor.cron_problem import (
 
 ONCE_VARIABLES = ("LEADER_JOB", "LEADER_ELECTION", "LEADER_SHELL", *JOB_SETTING_OPTIONS)
 """Variables that only leader-once reads."""
+AGENT_VARIABLES = {key.variable for key in (*JOBS, *API) if key.variable}
+"""Variables that look like settings of a job, but apply only in the agent's environment."""
 KNOWN_VARIABLES = {
     *CRONTAB_VARIABLES,
-    *VARIABLES,
+    *(set(VARIABLES) - AGENT_VARIABLES),
     "LEADER_CONFIG",
     "LEADER_STATE_DIR",
     "LEADER_TERM",
@@ -198,6 +200,8 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if similar or name.startswith("LEADER_"):
             summary, impact = f"{name} is not a setting of leader", "it is ignored"
             remedy = f"write {similar[0]}" if similar else f"use one of {', '.join(CRONTAB_VARIABLES)}"
+            if name in AGENT_VARIABLES:
+                summary, remedy = f"{name} is not a crontab setting", "set it in the agent's environment"
             yield CrontabProblem(WARNING, "crontab-setting-unknown", number, summary, impact, remedy)
 
 
