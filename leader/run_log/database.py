@@ -1,6 +1,7 @@
 """An SQLite file whose faults cannot reach the agent: all work is done in a thread, and has a timeout."""
 
 import asyncio
+import math
 import os
 import shutil
 import threading
@@ -26,13 +27,19 @@ Result = TypeVar("Result")
 SCHEMA_VERSION = 1
 MIN_FREE_MIB = 256
 """The term file is on the same disk, and a node that cannot write it cannot become leader (rule R9)."""
+SMALL_DISK_BYTES = 256 * 2**20
+"""Up to this size, as for a container's /dev/shm, the limits are fractions of the disk.
+
+A quarter stays free, each of the two files takes an eighth, and each write-ahead log a sixteenth. The rest is
+for the agent's other files, and for rebuilding a file.
+"""
+MAX_WAL_BYTES, PAGE_BYTES = 4 * 2**20, 4096
 TIMEOUT_S = 5
 CLOSE_TIMEOUT_S = 0.25
 DAMAGED_SUFFIX = ".damaged"
 _SETTINGS = """
 PRAGMA journal_mode = WAL;
 PRAGMA synchronous = NORMAL;
-PRAGMA journal_size_limit = 4194304;
 PRAGMA cache_size = -256;
 PRAGMA temp_store = MEMORY;
 PRAGMA secure_delete = ON;
@@ -188,7 +195,7 @@ class LogDatabase:
         directory = self.path.parent
         if is_disk_low(directory):
             raise LogUnavailableError(
-                f"logging has stopped: {directory} has less than {MIN_FREE_MIB} MiB free"
+                f"logging has stopped: {directory} has less than {_min_free_mib(directory)} MiB free"
             )
 
     def _prepare(self, connection: Connection) -> None:
@@ -199,6 +206,10 @@ class LogDatabase:
             self._disconnect()
             raise LogUnavailableError(f"{self.path} is from a newer version of leader: upgrade, or delete it")
         connection.executescript(_SETTINGS)
+        max_wal_bytes = min(MAX_WAL_BYTES, small_disk_bytes(self.path.parent) // 16 or MAX_WAL_BYTES)
+        connection.execute(f"PRAGMA journal_size_limit = {max_wal_bytes}")
+        if max_wal_bytes < MAX_WAL_BYTES:
+            connection.execute(f"PRAGMA wal_autocheckpoint = {max_wal_bytes // PAGE_BYTES}")
         if version != SCHEMA_VERSION:
             connection.executescript(f"BEGIN; {self._schema} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
 
@@ -214,7 +225,17 @@ class LogDatabase:
 
 def is_disk_low(directory: Path) -> bool:
     """Return whether the logs must take no further space. This blocks."""
-    return shutil.disk_usage(directory).free < MIN_FREE_MIB * 2**20
+    return shutil.disk_usage(directory).free < _min_free_mib(directory) * 2**20
+
+
+def _min_free_mib(directory: Path) -> int:
+    return math.ceil(small_disk_bytes(directory) / 4 / 2**20) or MIN_FREE_MIB
+
+
+def small_disk_bytes(directory: Path) -> int:
+    """Return the size of a directory's disk if it is too small for the usual limits, or else 0."""
+    total = shutil.disk_usage(directory).total
+    return total if total <= SMALL_DISK_BYTES else 0
 
 
 def _start_thread(function: Callable[[], object]) -> threading.Thread | None:

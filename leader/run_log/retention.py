@@ -4,11 +4,13 @@ Dropping the oldest rows is the obvious rule, but 500 minutely jobs would then e
 day. So the jobs that take most room lose their oldest rows first. A job's failures have a share of their own.
 """
 
+import os
 from bisect import bisect_right
+from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.validators import require_timestamp_ms
-from leader.run_log.database import Connection
+from leader.run_log.database import Connection, small_disk_bytes
 
 MAX_FILE_BYTES = 63 * 2**20
 """Trimming follows a write, so this leaves room below the documented 64 MiB."""
@@ -50,7 +52,7 @@ class FairShareTable:
 
     def trim(self, db: Connection, max_size: int | None = None) -> None:
         """Delete rows if the file is full, or if the sizes add up to more than `max_size`."""
-        usage = max(_used_bytes(db) / MAX_FILE_BYTES, _total_size(db) / max_size if max_size else 0)
+        usage = max(_used_bytes(db) / _max_file_bytes(db), _total_size(db) / max_size if max_size else 0)
         if usage <= 1:
             return
         total = _total_size(db)
@@ -103,6 +105,12 @@ def drop_empty_shares(db: Connection) -> None:
 
 def _total_size(db: Connection, max_share: int = 2**62) -> int:
     return int(db.execute("SELECT total(min(size, ?)) FROM shares", (max_share,)).fetchone()[0])
+
+
+def _max_file_bytes(db: Connection) -> int:
+    # The name is read as bytes, because a path need not be valid UTF-8.
+    (file,) = db.execute("SELECT CAST(file AS BLOB) FROM pragma_database_list").fetchone()
+    return small_disk_bytes(Path(os.fsdecode(file)).parent) // 8 or MAX_FILE_BYTES
 
 
 def _used_bytes(db: Connection) -> int:
