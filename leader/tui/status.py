@@ -235,7 +235,10 @@ def node_table(view: ClusterStatusView) -> TableData:
 
 def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
     """Return the most significant reason why a node cannot lead, or READY."""
-    if node.reason.startswith(REJECTED_REASON) and node.seen_ms_ago < lease_ms:
+    # Everything else that a silent node has published may be out of date.
+    if node.seen_ms_ago >= lease_ms:
+        return NodeEligibilityState.SILENT
+    if node.reason.startswith(REJECTED_REASON):
         return NodeEligibilityState.REJECTED
     if node.paused:
         return NodeEligibilityState.PAUSED
@@ -243,7 +246,7 @@ def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
         return NodeEligibilityState.UNFIT
     if not node.sees_majority:
         return NodeEligibilityState.CUT_OFF
-    return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
+    return NodeEligibilityState.READY
 
 
 def state_cell(node: NodeView, lease_ms: int) -> StyledText:

@@ -15,7 +15,7 @@ from leader.tui.formatting import (
 )
 from leader.tui.job_list import JobStatusPresenter, labelled_name
 from leader.tui.local_time import with_local_times
-from leader.tui.status import is_observer
+from leader.tui.status import NodeEligibilityState, is_observer, node_state
 from leader.tui.table import EMPTY_VALUE, StyledText, TableColumn
 from leader.tui.top.past import JOB_FAILING_EVENT, StreamEvent
 
@@ -131,7 +131,7 @@ def _node_row(node: NodeView, view: ClusterStatusView) -> DashboardPaneRow:
         _duration(node.seen_ms_ago, f"{short_duration(node.seen_ms_ago)} ago"),
         _text(node.version),
         (cell(f"{node.vitals.load_per_cpu:.2f}" if node.vitals else ""), _load(node)),
-        _text(", ".join(_remarks(node, this_node)), "yellow" if node.paused or not node.fit else ""),
+        _text(", ".join(_remarks(node, view)), "yellow" if node.paused or not node.fit else ""),
     )
 
 
@@ -139,11 +139,14 @@ def _load(node: NodeView) -> float:
     return node.vitals.load_per_cpu if node.vitals else -1.0
 
 
-def _remarks(node: NodeView, this_node: str) -> Iterable[str]:
-    if node.name == this_node:
+def _remarks(node: NodeView, view: ClusterStatusView) -> Iterable[str]:
+    if node.name == view.node:
         yield "this node"
     if is_observer(node.roles):
         yield "observer"
+    if node_state(node, view.lease_ms) is NodeEligibilityState.SILENT:
+        yield NodeEligibilityState.SILENT
+        return
     state = [word for word, holds in (("paused", node.paused), ("unfit", not node.fit)) if holds]
     if state:
         yield " and ".join(state) + (f": {with_local_times(node.reason)}" if node.reason else "")
