@@ -20,9 +20,9 @@ def main() -> None:
     """Run `leader` and exit; Ctrl-C exits with 130 and no traceback."""
     try:
         run_fast(*sys.argv[1:2])
-        if sys.argv[1:2] == ["agent"]:
-            if "--dev" not in sys.argv:
-                block_sighup()
+        if sys.argv[1:2] == ["agent"] and "--dev" not in sys.argv:
+            block_sighup()
+        if sys.argv[1:2] in (["agent"], ["cron"]):
             fork_if_pid1()
         from leader.cli.main import main as command_line
 

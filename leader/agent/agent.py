@@ -359,8 +359,11 @@ class Agent:
         await shut_down(plan, self.driver, self._servers.wait_for_replies, stop_serving)
         if not plan.kept_elections:
             await self._servers.deregister(was_leader=was_leader)
-            # The successor needs the last `is-leader` checkpoint. Without a majority the wait would time out.
-            if was_leader and self.records.has_majority():
+            if self.controller.is_exiting:
+                self.job_service.history.write_due(everything=True)
+            # The successor needs the last `is-leader` checkpoint, and a container's disk ends with it.
+            # Without a majority the wait would time out.
+            if (was_leader or self.controller.is_exiting) and self.records.has_majority():
                 await self.records.wait_replicated(FINAL_REPLICATION_TIMEOUT_S)
 
     async def _close(self, plan: ShutdownPlan) -> None:

@@ -97,6 +97,11 @@ class JobInvocation:
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
         self.claim_action = "start" if manual else "claim"
 
+    def backdate(self, due_ms: int) -> None:
+        """Make this call count as made at the Unix time `due_ms`, a few seconds ago."""
+        delay_ns = max(0, self.tick_ms - due_ms) * MILLISECOND_NS
+        self.called_ns, self.tick_ms = max(0, self.called_ns - delay_ns), due_ms
+
     def mark_late(self, tick_ms: int) -> None:
         """Make this the late call of the missed run that was due at the Unix time `tick_ms`."""
         self.nonce = late_nonce_prefix(self.tick_ms - tick_ms) + self.nonce

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
+from pathlib import Path
 
 from leader.base import clock
 from leader.base.durations import SECOND_NS
@@ -22,11 +23,13 @@ from leader.cron.daemon import cron_time_zone
 from leader.cron.execution.late_run import is_started_by_cron, run_late_line
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root, has_own_launcher, read_guarded_lines
 from leader.cron.ownership import crontab_user
+from leader.cron.scheduler_file import SchedulerCrontab, find_scheduler_crontab
 from leader.cron.time_zones import machine_zone
 from leader.errors import LeaderError, Refused
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
 from leader.model.job_status import MissedRunStatus
+from leader.model.schedule import TimeZone
 
 START_INTERVAL_S = 1.0
 """A burst of starting jobs could starve the agent, which would lose its lease."""
@@ -67,6 +70,7 @@ class Launcher:
     print_error: NotePrinter
     print_progress: NotePrinter
     _is_started_by_cron: bool = field(init=False)
+    _scheduler: SchedulerCrontab | None = field(init=False)
     _listed_ns: int = field(init=False)
     """When the agent last listed a run, or when this call began."""
     _handled: set[str] = field(default_factory=set)
@@ -76,6 +80,7 @@ class Launcher:
 
     def __post_init__(self) -> None:
         self._is_started_by_cron = is_started_by_cron()
+        self._scheduler = find_scheduler_crontab(self.socket)
         self._listed_ns = clock.now_ns()
 
     def launch(self, runs: Sequence[MissedRunStatus]) -> int:
@@ -87,7 +92,7 @@ class Launcher:
             return 0
         try:
             # The launchers of successive minutes must neither multiply the pace nor overtake each other.
-            with launcher_lock() as is_locked:
+            with launcher_lock(self._scheduler) as is_locked:
                 if is_locked:
                     self._start_runs(runs)
                 else:
@@ -132,8 +137,8 @@ class Launcher:
     def _start_next(self, runs: Sequence[MissedRunStatus]) -> bool:
         """Start the earliest run that may start, and return whether there was one."""
         # The crontabs may change between two starts. Within one list, many runs are from one large file.
-        zone = cache(lambda: machine_zone(cron_root(), cron_time_zone()))
-        read_lines = cache(lambda file: read_guarded_lines(file, zone()))
+        zone = cache(self._read_zone)
+        read_lines = cache(lambda file: read_guarded_lines(file, zone(), self.socket))
         startable = [run for run in runs if not run.obstacle]
         for run in sorted(startable, key=lambda run: run.tick_ms if type(run.tick_ms) is int else 0):
             if not self._is_pending(run):
@@ -146,6 +151,11 @@ class Launcher:
             except (Refused, OSError) as error:
                 self._refuse(f"{run.job} is not started late: {error}")
         return False
+
+    def _read_zone(self) -> TimeZone:
+        if self._scheduler:
+            return machine_zone(Path("/"), self._scheduler.zone_variable)
+        return machine_zone(cron_root(), cron_time_zone())
 
     def _find_line(self, run: MissedRunStatus, read_lines: LineReader) -> LocalJobCrontabLine | None:
         """Return a run's line, or None if this launcher has nothing to start.
@@ -165,7 +175,7 @@ class Launcher:
         if not any(line.catch_up_ms for line in lines):
             raise Refused(f"{run.file} has no line for it with LEADER_CATCH_UP")
         line = line_to_start(list(lines), run.tick_ms, clock.wall_ms())
-        if line is None or is_stamped(run.job, run.election, run.tick_ms):
+        if line is None or is_stamped(run.job, run.election, run.tick_ms, self._scheduler):
             return None
         if _is_left_to_its_user(lines[line]):
             self.print_progress(f"{run.job} is left to the launcher in the crontab of {line.user}")
@@ -184,7 +194,7 @@ class Launcher:
         line = local.guard
         try:
             # The stamp precedes the remaining checks, so that cron mails their refusal only once.
-            if not take_stamp(run.job, run.election, run.tick_ms, line.user):
+            if not take_stamp(run.job, run.election, run.tick_ms, line.user, self._scheduler):
                 return 0
             if line.can_start_late:
                 self.print_progress(

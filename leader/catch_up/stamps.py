@@ -3,6 +3,9 @@
 Each job has an empty file whose modification time is its stamp: no run that was due until then starts late.
 The files are outside the agent's directories, so the agent's user cannot remove them. A launcher also obeys
 the stamps of root and of the line's user. It never opens those, so they can only prevent a start.
+
+Under `leader cron`, the agent and the launcher have one user, who may lack a home. The stamps are then beside
+the socket.
 """
 
 import fcntl
@@ -17,6 +20,7 @@ from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.files import sync_directory
 from leader.cron.job_lines import cron_root
+from leader.cron.scheduler_file import SchedulerCrontab
 
 ROOT_DIRECTORY = "var/lib/leader-catch-up"
 USER_DIRECTORY = ".local/state/leader-catch-up"
@@ -26,13 +30,13 @@ WITHDRAWAL_TIMEOUT_NS, POLL_INTERVAL_S = 2 * SECOND_NS, 0.05
 
 
 @contextmanager
-def launcher_lock() -> Iterator[bool]:
+def launcher_lock(scheduler: SchedulerCrontab | None = None) -> Iterator[bool]:
     """Yield whether this is the only launcher of its user that is starting runs.
 
     Raises:
         OSError: the lock file cannot be created.
     """
-    lock = _open_lock_file(LAUNCHER_LOCK)
+    lock = _open_lock_file(LAUNCHER_LOCK, scheduler)
     try:
         yield _try_lock(lock)
     finally:
@@ -48,38 +52,42 @@ def _try_lock(descriptor: int) -> bool:
     return True
 
 
-def _open_lock_file(name: str) -> int:
-    directory = _directory(os.geteuid())
+def _open_lock_file(name: str, scheduler: SchedulerCrontab | None) -> int:
+    directory = _directory(os.geteuid(), scheduler)
     with suppress(FileExistsError):
         directory.mkdir(DIRECTORY_MODE, parents=True)
         directory.chmod(DIRECTORY_MODE)  # whatever the umask, users' launchers must see root's stamps
     return os.open(directory / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, FILE_MODE)
 
 
-def is_stamped(job: str, election: str, tick_ms: int) -> bool:
+def is_stamped(job: str, election: str, tick_ms: int, scheduler: SchedulerCrontab | None = None) -> bool:
     """Return whether this user's or root's launcher has tried a run. It reads no other user's directory.
 
     Raises:
         OSError: the stamps cannot be read.
     """
-    return any(_stamp_ms(_directory(uid) / f"{job}:{election}") >= tick_ms for uid in (0, os.geteuid()))
+    return any(
+        _stamp_ms(_directory(uid, scheduler) / f"{job}:{election}") >= tick_ms for uid in (0, os.geteuid())
+    )
 
 
-def take_stamp(job: str, election: str, tick_ms: int, user: str) -> bool:
+def take_stamp(
+    job: str, election: str, tick_ms: int, user: str, scheduler: SchedulerCrontab | None = None
+) -> bool:
     """Stamp a run durably, and return False if it already had a stamp. `user` is the line's user.
 
     Raises:
         OSError: the stamp cannot be written.
     """
-    name, directory = f"{job}:{election}", _directory(os.geteuid())
-    lock = _open_lock_file(STAMP_LOCK)
+    name, directory = f"{job}:{election}", _directory(os.geteuid(), scheduler)
+    lock = _open_lock_file(STAMP_LOCK, scheduler)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if _stamp_ms(directory / name) >= tick_ms:
             return False
         # Root's launcher and the user's share no lock. Each writes first, so at least one sees the other.
         _write_stamp(directory / name, tick_ms)
-        if os.geteuid() != 0 and _stamp_ms(_directory(0) / name) >= tick_ms:
+        if os.geteuid() != 0 and _stamp_ms(_directory(0, scheduler) / name) >= tick_ms:
             (directory / name).unlink()  # if both have seen each other, root's launcher starts the run
             return False
     finally:
@@ -120,7 +128,9 @@ def _stamp_ms(path: Path) -> int:
         return -1
 
 
-def _directory(uid: int) -> Path:
+def _directory(uid: int, scheduler: SchedulerCrontab | None = None) -> Path:
+    if scheduler:
+        return Path(f"{scheduler.socket}.stamps-{uid}")
     if uid == 0:
         return cron_root() / ROOT_DIRECTORY
     try:

@@ -32,8 +32,9 @@ COMMAND_GROUPS = {
         "quorum": ("leader.cli.quorum", "Show or change the Redis servers and the lease."),
         "forget": ("leader.cli.control", "Remove a decommissioned node from the registry."),
     },
-    "Started by the services": {
+    "Started by a service or container": {
         "agent": ("leader.cli.quick_help", "Run this node's agent in the foreground."),
+        "cron": ("leader.cli.quick_help", "Run a crontab and the agent, in a container."),
         "redis": ("leader.cli.redis", "Run this machine's Redis server."),
     },
 }

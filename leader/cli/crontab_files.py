@@ -18,7 +18,7 @@ from leader.cron.draft import STDIN, read_draft
 from leader.cron.file_scan import CrontabFileScanner, ignored_copies
 from leader.cron.host import local_host
 from leader.cron.isolation import IsolatedFailure, map_isolated
-from leader.cron.ownership import CRON_SPOOLS, crontab_owner, crontab_user
+from leader.cron.ownership import CRON_SPOOLS, crontab_user
 from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_lock_rules import find_flock_lines
@@ -73,7 +73,7 @@ def read_file(path: str, host: CronHostEnvironment) -> CrontabFile:
 
 def _read(path: str, host: CronHostEnvironment) -> CrontabFile:
     name = "/" + os.path.relpath(path, host.root) if path and path != STDIN else ""
-    return read_crontab(name, host) if crontab_owner(name) else read_draft(path)
+    return read_crontab(name, host) if host.owner_of(name) else read_draft(path)
 
 
 def without_ignored_copies(

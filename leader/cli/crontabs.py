@@ -29,6 +29,7 @@ from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.job_lines import cron_root
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
+from leader.cron.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.configuration import skipped_configuration_note
 from leader.errors import ConfigurationError, UsageError
@@ -79,9 +80,12 @@ def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket
 
     An unreadable file produces a warning, not an exception.
     """
-    is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
-    host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped, root=cron_root())
-    files, findings = [], []
+    host, files, findings = doctor_host(config, socket), [], []
+    if not host.scheduler:
+        is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
+        host = replace(host, is_cron_stopped=is_stopped, root=cron_root())
+    if reason := explain_ignored_scheduler(choose_client_socket(os.environ, socket)):
+        findings.append(unchecked_finding("the crontab of `leader cron` cannot be read", reason))
     for path in paths:
         try:
             files.append(read_file(path, host))
@@ -97,15 +101,17 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvir
     path, default_path = choose_client_socket(os.environ, socket), choose_client_socket({})
     pid, uid = listener_credentials(path)
     is_alone = path == default_path or listener_credentials(default_path) == (0, 0)
-    return replace(_configured_host(config, uid), socket=path if pid and is_alone else "")
+    return replace(_configured_host(config, uid, socket), socket=path if pid and is_alone else "")
 
 
-def _configured_host(config: Config | CrontabCheckConfig | None, agent_uid: int) -> CronHostEnvironment:
+def _configured_host(
+    config: Config | CrontabCheckConfig | None, agent_uid: int, socket: str = ""
+) -> CronHostEnvironment:
     def is_permitted(user: str) -> bool:
         return config is not None and may_claim_jobs(user, config.jobs.users, config.api.group, agent_uid)
 
     return replace(
-        local_host(),
+        local_host().with_scheduler(find_scheduler_crontab(choose_client_socket(os.environ, socket))),
         resolve_call=resolve_any_call,
         check_syntax=shell_syntax_error,
         # Without a configuration, no user is known to be refused, and none is known to be permitted.

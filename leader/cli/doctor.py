@@ -34,6 +34,7 @@ from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
 from leader.cron.job_lines import cron_root
+from leader.cron.scheduler_file import find_scheduler_crontab
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import CONFIGURATION_SKIPPED, check_values
 from leader.doctor.inventory import check_command_differences, check_inventories
@@ -220,7 +221,8 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     if offline and not crontabs:
         raise UsageError("--offline checks only the files that you name: add --crontab FILE")
     timeout_ms = parse_duration_option("--timeout", timeout) or 1
-    paths = (*crontabs, *more_crontabs) or find_crontabs(cron_root())
+    scheduler = find_scheduler_crontab(choose_client_socket(os.environ, socket))
+    paths = (*crontabs, *more_crontabs) or ([scheduler.name] if scheduler else find_crontabs(cron_root()))
     checked = [CHECKED_CRONTAB + path for path in paths]
     if offline:
         found = check_crontabs_offline(paths, config)

@@ -17,6 +17,7 @@ from leader.cron.execution.ssh_run import (
     run_over_ssh,
 )
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
+from leader.cron.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab, has_scheduler_file
 from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
@@ -46,6 +47,9 @@ def run_job(
     command = _command(name, election, location)
     if not force:
         leadership = agent.leadership(job.election)
+        is_replica = has_scheduler_file(agent.socket_path)
+        if is_replica and leadership.holder and not (leadership.leader or ssh):
+            raise Refused(f"the replica {leadership.holder} leads, so run this there: {shlex.join(command)}")
         if refusal := _cluster_refusal(report, leadership, command, has_ssh=bool(ssh)):
             raise Refused(refusal)
         if ssh and not leadership.leader:
@@ -147,13 +151,18 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
     if not allowed:
         user = listed[0].user
         raise Refused(f"{user} may not run jobs: run `{add_job_user_command(user)}` on every node")
-    sources = {(line.file, line.user) for line in allowed if os.geteuid() == 0 or line.user == current_user()}
+    if reason := explain_ignored_scheduler(socket):
+        raise Refused(reason)
+    # Without a passwd entry, the scheduler's name for this user may come from its own environment.
+    scheduler = find_scheduler_crontab(socket)
+    own_user = scheduler.user if scheduler else current_user()
+    sources = {(line.file, line.user) for line in allowed if os.geteuid() == 0 or line.user == own_user}
     if not sources:
         raise Refused(f"{job.job} runs as {allowed[0].user}: run this command as that user or with sudo")
     lines = [
         local
         for file, user in sorted(sources)
-        for local in read_job_lines(file, job)
+        for local in read_job_lines(file, job, socket)
         if local.guard.user == user
         and local.guard.guard != CronGuardCommand.IS_LEADER
         and os.path.realpath(local.socket) == os.path.realpath(socket)

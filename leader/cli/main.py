@@ -18,9 +18,12 @@ from leader.cli import COMMANDS
 from leader.errors import ConfigurationError, LeaderError, Refused, UsageError
 from leader.jobs.start import open_standard_streams
 
-QUICK = {"agent": "leader.cli.agent", "job": "leader.cli.job_log.runs"} | dict.fromkeys(
-    ("status", "jobs", "history", "health"), "leader.cli.status"
-)
+QUICK = {
+    "agent": "leader.cli.agent",
+    "cron": "leader.cli.cron",
+    "job": "leader.cli.job_log.runs",
+    **dict.fromkeys(("status", "jobs", "history", "health"), "leader.cli.status"),
+}
 """Commands that parse their own arguments, because importing typer costs time and memory."""
 
 INTERRUPTED = 130

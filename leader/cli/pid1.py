@@ -1,7 +1,7 @@
-"""Reap orphaned processes when the agent is PID 1 of a container.
+"""Reap orphaned processes when the agent or `leader cron` is PID 1 of a container.
 
-Orphans become children of PID 1 and remain zombies until it waits for them. The agent waits only for its own
-children, so it forks and leaves a minimal init process as its parent. Source: pid_namespaces(7).
+Orphans become children of PID 1 and remain zombies until it waits for them. Both wait only for their own
+children, so they fork and leave a minimal init process as the parent. Source: pid_namespaces(7).
 """
 
 import os

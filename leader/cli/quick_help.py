@@ -29,6 +29,20 @@ def agent(
     raise NotImplementedError
 
 
+def cron(
+    file: str = typer.Argument(help="The crontab, without a user column.", metavar="FILE"),
+    check: bool = typer.Option(False, "--check", help="Only check the crontab, as in an image's build."),
+) -> None:
+    """Run a crontab and the agent as a container's main process. Each job runs in one of the replicas.
+
+    Jobs get this process's user, directory and variables, and print to its standard output. Set
+    LEADER_CLUSTER, LEADER_QUORUM and LEADER_RUNTIME_DIR.
+
+    It exits 0 after a stop signal, once its jobs have ended, and 78 for a bad crontab, variable or directory.
+    """
+    raise NotImplementedError
+
+
 def is_leader(
     election: str = typer.Argument("default", help="The election to check.", metavar="ELECTION"),
     margin: str = typer.Option(

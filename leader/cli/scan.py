@@ -23,6 +23,7 @@ from leader.cron.daemon import cron_time_zone, has_unknown_scheduler
 from leader.cron.dialects import OTHER, SYSTEMD
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.scanner import CrontabScanner
+from leader.cron.scheduler_file import find_scheduler_crontab
 from leader.cron.time_zones import machine_zone, zone_variable
 from leader.doctor.crontab import critical_problems
 from leader.inventory.version_reader import read_versions, scanned_versions
@@ -67,12 +68,12 @@ def scan(root: Path, request: CrontabScanSettings) -> str:
         is_trusted=may_claim,
         socket=request.socket,
         root=root,
-    )
-    variable = zone_variable(root, cron_time_zone())
+    ).with_scheduler(find_scheduler_crontab(request.socket))
+    variable = host.scheduler.zone_variable if host.scheduler else zone_variable(root, cron_time_zone())
     before = read_versions(root, host.cron, uses_localtime=not variable)
     zone = machine_zone(root, variable)
     scanner = CrontabScanner(root, host, request.elections, zone, critical_problems, size_share)
-    if host.cron in (OTHER, SYSTEMD) or has_unknown_scheduler():
+    if host.cron in (OTHER, SYSTEMD) or (not host.scheduler and has_unknown_scheduler()):
         scanner.errors.append(CrontabIssue(IncompleteScanReason.UNKNOWN_SCHEDULER))
     inventory = scanner.scan()
     reply = f"{scanner.changed_ms}\n{encode_inventory(inventory)}"

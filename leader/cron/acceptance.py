@@ -11,17 +11,17 @@ from pathlib import Path
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.inventory_lines import to_schedule
 from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
-from leader.cron.parser import ParsedCrontab
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.schedule import EVERY_MINUTE
 
 
-def has_valid_name(name: str, cron: CronDialect) -> bool:
-    """Return whether this cron reads the file's directory, and accepts its name there."""
-    owner, (directory, _, file) = crontab_owner(name), name.rpartition("/")
+def has_valid_name(name: str, host: CronHostEnvironment) -> bool:
+    """Return whether the host's cron reads the file's directory, and accepts its name there."""
+    owner, (directory, _, file) = host.owner_of(name), name.rpartition("/")
     if owner is SYSTEM:
-        return bool(cron.files.fullmatch(file))
-    return owner is not None and directory in cron.spools
+        return bool(host.cron.files.fullmatch(file))
+    return owner is not None and (host.scheduler is not None or directory in host.cron.spools)
 
 
 def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> bool:
@@ -77,6 +77,8 @@ def ignores_malformed_file(cron: CronDialect) -> bool:
 def launcher_users(crontab: ParsedCrontab, content: bytes) -> Iterator[str]:
     """Yield the users for whom a crontab that cron loads runs `leader job catch-up` every minute."""
     cron = crontab.host.cron
+    if crontab.host.scheduler:
+        yield crontab.owner  # `leader cron` needs no line for it
     if "catch-up" not in crontab.text:
         return
     if ignores_malformed_file(cron) and any(malformed_lines(crontab, content)):

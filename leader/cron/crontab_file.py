@@ -19,9 +19,10 @@ from pathlib import Path
 from leader.base.immutable import immutable
 from leader.cron.acceptance import has_valid_name, has_valid_permissions, system_uids
 from leader.cron.dialects import CronDialect
-from leader.cron.ownership import CRON_D, SYSTEM, SYSTEM_CRONTAB, crontab_owner, crontab_user
+from leader.cron.ownership import CRON_D, SYSTEM, SYSTEM_CRONTAB, crontab_user
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.spool_header import strip_spool_header
+from leader.cron.syntax import encode
 from leader.jobs.crontab_shell import current_user
 
 MAX_CRONTAB_BYTES = 2_000_000
@@ -58,7 +59,7 @@ class CrontabFile:
 
     def is_accepted(self, host: CronHostEnvironment) -> bool:
         """Return whether cron accepts the file's name, owner, mode and links."""
-        return has_valid_name(self.name, host.cron) and (
+        return has_valid_name(self.name, host) and (
             self.status is None or has_valid_permissions(self.name, self.status, host.cron, host.root)
         )
 
@@ -70,6 +71,9 @@ def list_crontabs(
 
     `on_unreadable` gets each directory that cannot be listed.
     """
+    if host.scheduler:
+        yield host.scheduler.name
+        return
     yield SYSTEM_CRONTAB
     distinct_spools = {os.path.realpath(host.path(spool)): spool for spool in spools}.values()
     for directory in (CRON_D, *distinct_spools):
@@ -85,8 +89,8 @@ def list_crontabs(
 
 def is_privileged(name: str, host: CronHostEnvironment) -> bool:
     """Return whether a crontab is the system's, or that of a user who may run jobs."""
-    user = crontab_user(name)
-    return not user or host.may_claim(user)
+    owner = host.owner_of(name)
+    return owner is None or owner is SYSTEM or host.may_claim(owner.user)
 
 
 def read_crontab(name: str, host: CronHostEnvironment) -> CrontabFile:
@@ -95,8 +99,10 @@ def read_crontab(name: str, host: CronHostEnvironment) -> CrontabFile:
     Raises:
         OSError: it is no crontab, is unreadable, or is too large.
     """
-    if crontab_owner(name) is None or "\0" in name:
+    if host.owner_of(name) is None or "\0" in name:
         raise FileNotFoundError(errno.ENOENT, "it is in none of cron's directories")
+    if host.scheduler:
+        return CrontabFile(name, encode(host.scheduler.text))
     max_bytes = MAX_CRONTAB_BYTES if is_privileged(name, host) else MAX_UNPRIVILEGED_BYTES
     try:
         content, status = _read_regular_file(host.path(name), max_bytes + 1)
@@ -172,7 +178,7 @@ def load_crontab(
     Raises:
         ValueError: no cron reads a crontab at this path.
     """
-    owner = crontab_owner(name)
+    owner = host.owner_of(name)
     if owner is None:
         raise ValueError("it is in none of cron's directories")
     # A system crontab may be a link to any user's file, which cron ignores.

@@ -28,7 +28,9 @@ TICK_NS = SECOND_NS // os.sysconf("SC_CLK_TCK")
 class CronDaemonMonitor:
     """Monitor of whether the cron daemon is running. It caches the daemon's PID to keep checks cheap."""
 
-    def __init__(self) -> None:
+    def __init__(self, scheduler_pid: int = 0) -> None:
+        """`scheduler_pid` is the `leader cron` that replaces the daemon, if any."""
+        self._scheduler_pid = scheduler_pid
         self.daemon: CronDaemonObservation | None = None
         """The daemon that the last check found."""
         self._start_time = b""
@@ -36,9 +38,9 @@ class CronDaemonMonitor:
     def is_running(self) -> bool | None:
         """Return whether a cron daemon runs now, or None if /proc hides other users' processes."""
         pid = self.daemon.pid if self.daemon else 0
-        if not pid or _start_time(pid) != self._start_time:
-            pid = next((process.pid for process, _ in _cron_daemons()), 0)
-            self._start_time = _start_time(pid)
+        if not pid or process_start_time(pid) != self._start_time:
+            pid = self._scheduler_pid or next((process.pid for process, _ in _cron_daemons()), 0)
+            self._start_time = process_start_time(pid)
         if not self._start_time:
             self.daemon = None
             return False if _read_proc(1, "comm") else None
@@ -114,7 +116,7 @@ def _namespace_depth(pid: int | str) -> int:
     return len(_read_proc(pid, "status").partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
 
 
-def _start_time(pid: int) -> bytes:
+def process_start_time(pid: int) -> bytes:
     """Return a process's start time from /proc, for detecting PID reuse; "" if the process has ended."""
     fields = _read_proc(pid, "stat").rpartition(b")")[2].split()
     return fields[19] if fields and fields[0] not in b"ZX" else b""

@@ -94,6 +94,12 @@ class CronDialect:
     follows_spool_symlinks: bool = True
     caches_unknown_users: bool = False
     """Whether a line that was rejected for its unknown user stays rejected until the file changes."""
+    rejects_reversed_ranges: bool = False
+    """Whether a range such as `22-2` is an error, despite `has_strict_fields`. `sat-sun` is still valid."""
+    guards_every_line: bool = False
+    """Whether `leader-once` starts every line, so that `SHELL=` means `LEADER_SHELL=`."""
+    adjusts_named_zones: bool = False
+    """Whether fixed-time lines are adjusted for the summer time of their CRON_TZ. cronie's are not."""
 
 
 DEBIAN = CronDialect(
@@ -154,6 +160,17 @@ OLD_BUSYBOX = replace(BUSYBOX, name="BusyBox's crond before 1.23", supports_shel
 SYSTEMD = CronDialect("systemd-cron", ignored_on_error="", needs_final_newline=False, supports_shell=False)
 ANACRON = CronDialect("anacron", ignored_on_error="", needs_final_newline=False, supports_shell=False)
 """Anacron reads /etc/anacrontab, which shares only its variable syntax with crontabs."""
+LEADER_CRON = CronDialect(
+    "leader cron",
+    ignored_on_error="the whole file",
+    needs_final_newline=False,
+    spools=(),
+    pam_services=(),
+    has_strict_fields=True,
+    rejects_reversed_ranges=True,
+    guards_every_line=True,
+    adjusts_named_zones=True,
+)
 
 OTHER = CronDialect("this machine's cron", ignored_on_error="", needs_final_newline=False)
 
@@ -376,7 +393,10 @@ def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> I
         return None
     if cron.wraps_ranges:
         return _wrapped_range(first, last, step, field)
-    if cron.has_strict_fields and first > last == 0 and not part["slash"]:
+    ends_on_zero = cron.has_strict_fields and first > last == 0 and not part["slash"]
+    if cron.rejects_reversed_ranges and first > last and not (ends_on_zero and field.names == DAYS):
+        return None
+    if ends_on_zero:
         last = WEEK_DAYS  # meant for Sunday, but applied to every field
     allows_reversed = cron.ignores_field_suffix or cron.has_strict_fields
     return None if step == 0 or (first > last and not allows_reversed) else range(first, last + 1, step)

@@ -1,6 +1,6 @@
 """Read and parse a crontab that is not installed yet, whose format must therefore be guessed.
 
-Only the doctor's advice rests on the guess. Nothing is ever started from a draft.
+Only the doctor's advice rests on the guess. `leader cron` reads its file here too, but knows its format.
 """
 
 import os
@@ -43,7 +43,9 @@ def load_draft(
     path = PurePath(name)
     if name.endswith("anacrontab"):
         host = replace(host, cron=ANACRON)
-    if path.parent.name == "cron.d":
+    if host.scheduler:
+        has_users, user = False, host.scheduler.user
+    elif path.parent.name == "cron.d":
         has_users, user = True, ""
     elif "crontabs" in path.parts:
         has_users, user = False, path.name if host.is_user(path.name) else ""

@@ -22,6 +22,7 @@ from leader.cron.crontab_file import (
 )
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
+from leader.cron.scheduler_file import scheduler_file
 from leader.model.inventory import (
     MAX_ISSUES,
     SHELL_OVERRIDDEN,
@@ -96,7 +97,7 @@ class CrontabFileScanner:
 
     def _scan(self, file: CrontabFile) -> CrontabFileScan:
         scan = CrontabFileScan(file.name)
-        if "leader" not in file.text:
+        if "leader" not in file.text and not self.host.scheduler:
             return scan
         crontab = load_crontab(file.name, file.text, self.host, self.elections, file.status)
         is_accepted = file.is_accepted(self.host)
@@ -115,7 +116,7 @@ class CrontabFileScanner:
             ]
             scan = replace(scan, lines=list(without_malformed(lines, malformed, crontab)), errors=errors)
         # Not every user may raise alerts. And cron has never run a file whose name it does not accept.
-        if not (is_privileged(file.name, self.host) and has_valid_name(file.name, self.host.cron)):
+        if not (is_privileged(file.name, self.host) and has_valid_name(file.name, self.host)):
             return scan
         scan = replace(scan, changed_ms=self._changed_ms(file))
         unguarded = self._unguarded_lines(crontab, scan.findings)
@@ -169,11 +170,12 @@ class CrontabFileScanner:
 
     def _errors(self, name: str, code: IncompleteScanReason, numbers: Collection[int]) -> list[CrontabIssue]:
         """Return the error at the first of these lines, unless the file cannot hide a job."""
-        is_relevant = numbers and is_privileged(name, self.host) and has_valid_name(name, self.host.cron)
+        is_relevant = numbers and is_privileged(name, self.host) and has_valid_name(name, self.host)
         return [CrontabIssue(code, name, min(numbers))] if is_relevant else []
 
     def _changed_ms(self, file: CrontabFile) -> int:
-        link = self.host.path(file.name).lstat()
+        scheduler = self.host.scheduler
+        link = (scheduler_file(scheduler.socket) if scheduler else self.host.path(file.name)).lstat()
         return max(link.st_ctime_ns, (file.status or link).st_ctime_ns) // MILLISECOND_NS
 
 

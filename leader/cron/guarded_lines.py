@@ -24,7 +24,7 @@ from leader.jobs.options import GAP, OVERLAP, retry_delays_ms
 
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (
-    *("setup", "redis", "agent", "top", "step-down", "pause", "resume", "doctor"),
+    *("setup", "redis", "agent", "cron", "top", "step-down", "pause", "resume", "doctor"),
     *("quorum", "forget", "mute", "config", "job", "demo", "help"),
 )
 GUARDS = ("is-leader", "run", "once", "wait")

@@ -10,8 +10,8 @@ from leader.base.paths import choose_client_socket
 from leader.base.sanitize import is_valid_name
 from leader.cron.dialects import HOUR, NAMED, CronDialect, shortest_period_ms
 from leader.cron.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, ParsedShellLine, simple_commands
-from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
-from leader.cron.syntax import CronEntry
+from leader.cron.parser import CrontabLine, ParsedCrontab
+from leader.cron.syntax import ONCE_SHELL, CronEntry
 from leader.cron.time_zones import named_zone
 from leader.errors import UsageError
 from leader.jobs import once
@@ -148,6 +148,7 @@ def to_schedule(entry: CronEntry, cron: CronDialect) -> Schedule:
     if cron.wraps_ranges:  # BusyBox compares the values of the day fields, and ignores how they are written
         every = Schedule()
         matches_either_day = days_of_month != every.days_of_month and days_of_week != every.days_of_week
+    ignores_zone_changes = bool(entry.zone_name(cron)) and not cron.adjusts_named_zones
     return Schedule(
         text,
         _mask(minute % HOUR for minute in parsed.minutes),
@@ -156,8 +157,7 @@ def to_schedule(entry: CronEntry, cron: CronDialect) -> Schedule:
         _mask(parsed.months),
         days_of_week,
         matches_either_day,
-        # cronie does not adjust a CRON_TZ line for the clock changes of that zone.
-        adjusts_for_dst=not (has_wildcard or cron.wraps_ranges or entry.zone_name(cron)),
+        adjusts_for_dst=not (has_wildcard or cron.wraps_ranges or ignores_zone_changes),
     )
 
 

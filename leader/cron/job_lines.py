@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT, choose_client_socket
 from leader.base.sanitize import printable
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
@@ -23,6 +23,7 @@ from leader.cron.dialects import CronDialect
 from leader.cron.host import local_host
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, schedule_text
 from leader.cron.parser import CronHostEnvironment, CrontabLine, ParsedCrontab
+from leader.cron.scheduler_file import SchedulerCrontab, explain_ignored_scheduler, find_scheduler_crontab
 from leader.cron.syntax import CronEntry
 from leader.errors import Refused
 from leader.model.inventory import GuardedCrontabLine
@@ -40,6 +41,7 @@ class LocalJobCrontabLine:
     guard: GuardedCrontabLine
     socket: str
     cron: CronDialect
+    scheduler: SchedulerCrontab | None = None
 
 
 def job_line_text(job: JobStatus, node: str) -> str:
@@ -75,30 +77,35 @@ def _output_targets(commands: ShellCommandList) -> Iterator[str]:
             yield f"the program {last.words[0].text}"
 
 
-def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
+def read_job_lines(file: str, job: JobStatus, agent_socket: str = "") -> list[LocalJobCrontabLine]:
     """Read the crontab `file` and return the lines that run `job`.
 
     Raises:
         Refused: the file is unreadable, or cron would not load it.
     """
-    lines = read_guarded_lines(file, UTC)
+    lines = read_guarded_lines(file, UTC, agent_socket)
     return [local for local in lines if (local.guard.job, local.guard.election) == (job.job, job.election)]
 
 
-def read_guarded_lines(file: str, zone: TimeZone) -> list[LocalJobCrontabLine]:
+def read_guarded_lines(file: str, zone: TimeZone, agent_socket: str = "") -> list[LocalJobCrontabLine]:
     """Read the crontab `file` and return the job lines that cron runs. `zone` is cron's time zone.
+
+    `agent_socket` is where to look for a `leader cron`, if not at the default socket.
 
     Raises:
         Refused: the file is unreadable, or cron would not load it.
     """
-    found = []
+    found, agent_socket = [], choose_client_socket(os.environ, agent_socket)
     with _refusing_errors(file):
-        crontab, content = _load(file, _host())
+        host = _host(agent_socket)
+        if not has_valid_name(file, host) and (reason := explain_ignored_scheduler(agent_socket)):
+            raise Refused(reason)
+        crontab, content = _load(file, host)
         malformed = set(malformed_lines(crontab, content))
         for line in crontab.guarded:
             with contextlib.suppress(UnresolvableCronLineError, ValueError):
                 found += [
-                    LocalJobCrontabLine(line, guard, socket, crontab.host.cron)
+                    LocalJobCrontabLine(line, guard, socket, host.cron, host.scheduler)
                     for socket, parsed in inventory_lines(crontab, line, zone)
                     for guard in without_malformed([parsed], malformed, crontab)
                 ]
@@ -151,13 +158,14 @@ def cron_root() -> Path:
     return Path("/" if root in ("", NO_CRON_ROOT) else root)
 
 
-def _host() -> CronHostEnvironment:
-    return replace(local_host(), root=cron_root())
+def _host(agent_socket: str = "") -> CronHostEnvironment:
+    scheduler = find_scheduler_crontab(choose_client_socket(os.environ, agent_socket))
+    return replace(local_host(), root=cron_root()).with_scheduler(scheduler)
 
 
 def _load(name: str, host: CronHostEnvironment) -> tuple[ParsedCrontab, bytes]:
     """Return a crontab that cron loads, and its content."""
-    file = read_crontab(name, host) if has_valid_name(name, host.cron) else None
+    file = read_crontab(name, host) if has_valid_name(name, host) else None
     if file is None or not file.is_accepted(host):
         raise Refused(f"cron does not load {name}: see `leader doctor`")
     return load_crontab(name, file.text, host), file.content

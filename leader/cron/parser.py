@@ -12,7 +12,7 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
-from leader.cron.dialects import CronDialect
+from leader.cron.dialects import LEADER_CRON, CronDialect
 from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
     COMMANDS,
@@ -24,8 +24,10 @@ from leader.cron.guarded_lines import (
     ParsedShellLine,
     parse_script,
 )
-from leader.cron.ownership import SYSTEM, crontab_owner
+from leader.cron.ownership import SYSTEM, CrontabOwner, crontab_owner
+from leader.cron.scheduler_file import SchedulerCrontab
 from leader.cron.syntax import (
+    ONCE_SHELL,
     CronEntry,
     CrontabContents,
     parse_crontab,
@@ -37,9 +39,6 @@ from leader.jobs.options import JOB_SETTINGS
 USER = re.compile(r"[a-z_][a-z0-9_.-]*+", re.IGNORECASE)
 ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")
 """Text that can follow a command name but cannot begin a command."""
-
-ONCE_SHELL = "leader-once"
-"""The program that, as SHELL, guards all lines below it."""
 
 CRONTAB_VARIABLES = ("LEADER_JOB", *FROM_CRONTAB)
 """The settings that leader-once accepts."""
@@ -130,6 +129,18 @@ class CronHostEnvironment:
     """The directory below which the crontabs are installed."""
     is_late_user: Callable[[str, os.stat_result], bool] = lambda _user, _crontab: False
     """Whether the user was created after the running cron had read a crontab with that `stat` result."""
+    scheduler: SchedulerCrontab | None = None
+    """The crontab of `leader cron`, if that replaces the machine's cron and crontabs."""
+
+    def with_scheduler(self, scheduler: SchedulerCrontab | None) -> "CronHostEnvironment":
+        """Return the environment under a `leader cron`, if there is one."""
+        return replace(self, scheduler=scheduler, cron=LEADER_CRON, root=Path("/")) if scheduler else self
+
+    def owner_of(self, name: str) -> CrontabOwner | None:
+        """Return whose crontab the file `name` is, or None if it is not installed."""
+        if self.scheduler:
+            return CrontabOwner(self.scheduler.user) if name == self.scheduler.name else None
+        return crontab_owner(name)
 
     def path(self, name: str) -> Path:
         """Return where this process finds the file that cron knows as `name`."""
@@ -275,7 +286,8 @@ class ParsedCrontab:
     @cached_property
     def crontab(self) -> CrontabContents:
         """The file's content, split into scheduled entries, variable assignments and invalid lines."""
-        return parse_crontab(self.text, self.host.cron, has_users=self.has_users)
+        inherited = self.host.scheduler.settings if self.host.scheduler else {}
+        return parse_crontab(self.text, self.host.cron, has_users=self.has_users, inherited=inherited)
 
     @cached_property
     def lines(self) -> list[CrontabLine]:
@@ -300,7 +312,7 @@ class ParsedCrontab:
     @cached_property
     def late_user_entries(self) -> list[CronEntry]:
         """The entries that cron still rejects, because their user did not exist when it read the file."""
-        is_system = crontab_owner(self.name) is SYSTEM
+        is_system = self.host.owner_of(self.name) is SYSTEM
         if self.file is None or not (is_system and self.host.cron.caches_unknown_users):
             return []
         users = {entry.user for entry in self.crontab.entries}

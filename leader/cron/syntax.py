@@ -9,6 +9,9 @@ from collections.abc import Iterator, Mapping
 from leader.base.immutable import immutable
 from leader.cron.dialects import FIELDS, CronDialect, CronSchedule, CronSyntaxError, parse_schedule
 
+ONCE_SHELL = "leader-once"
+"""The program that, as SHELL, guards all lines below it."""
+
 SPACE = r"[ \t\r\f\v]"
 SETTING = re.compile(
     rf"""
@@ -81,9 +84,19 @@ class CrontabContents:
     invalid: tuple[InvalidCrontabLine, ...]
 
 
-def parse_crontab(text: str, cron: CronDialect, *, has_users: bool) -> CrontabContents:
-    """Classify the lines of a crontab, skipping blank lines and comments."""
-    lines = list(_lines(text, cron, has_users=has_users))
+def encode(text: str) -> bytes:
+    """Encode crontab text back to its original bytes, regardless of the current locale."""
+    return text.encode(errors="surrogateescape")
+
+
+def parse_crontab(
+    text: str, cron: CronDialect, *, has_users: bool, inherited: Mapping[str, str] | None = None
+) -> CrontabContents:
+    """Classify the lines of a crontab, skipping blank lines and comments.
+
+    The variables in `inherited` apply before the first line.
+    """
+    lines = list(_lines(text, cron, inherited or {}, has_users=has_users))
     return CrontabContents(
         tuple(line for line in lines if isinstance(line, CronEntry)),
         tuple(line for line in lines if isinstance(line, CrontabVariable)),
@@ -92,14 +105,17 @@ def parse_crontab(text: str, cron: CronDialect, *, has_users: bool) -> CrontabCo
 
 
 def _lines(
-    text: str, cron: CronDialect, *, has_users: bool
+    text: str, cron: CronDialect, variables: Mapping[str, str], *, has_users: bool
 ) -> Iterator[CronEntry | CrontabVariable | InvalidCrontabLine]:
-    variables: dict[str, str] = {}
     for number, line in _numbered(text, cron):
         indent = len(line) - len(line.lstrip(" \t"))
         if indent == len(line) or line[indent] == "#":
             continue
         if setting := _setting(number, line, indent, cron):
+            if cron.guards_every_line and setting.name == "SHELL":
+                if setting.value.rpartition("/")[2] == ONCE_SHELL:
+                    continue  # a machine's crontab may name a path that this image lacks
+                setting = CrontabVariable(number, line, "LEADER_SHELL", setting.value)
             variables = {**variables, setting.name: setting.value}
             yield setting
             continue

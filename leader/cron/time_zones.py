@@ -20,6 +20,14 @@ from leader.model.schedule import TimeZone
 
 ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
 """A zone name or POSIX rule, but no path outside the time zone database."""
+ABBREVIATION, OFFSET = r"(?:[A-Za-z]{3,}|<[\w+-]{3,}>)", r"[+-]?(?:[01]?\d|2[0-3])(?::[0-5]\d(?::00)?)?"
+POSIX_RULE = re.compile(
+    rf"{ABBREVIATION}{OFFSET}(?:{ABBREVIATION}(?:{OFFSET})?(?:(?:,[JM]?[\d./:+-]+){{2}})?)?"
+)
+"""A rule such as `CET-1CEST,M3.5.0,M10.5.0/3`, with offsets of whole minutes. Source: tzset(3)."""
+UTC_NAMES = ("UTC", "Etc/UTC", "GMT")
+"""These give the right time even without the database."""
+ZONE_DIRECTORY, ZONE_FILE_MAGIC = "/usr/share/zoneinfo", b"TZif"
 
 
 def machine_zone(root: Path, variable: str | None) -> TimeZone:
@@ -51,13 +59,29 @@ def named_zone(name: str) -> TimeZone | None:
     return zone if max(map(abs, offsets_ms)) <= DAY_S * 1000 else None
 
 
-@cache
+def is_known_zone(variable: str) -> bool:
+    """Return whether the C library understands a value of `TZ`. It silently takes any other for UTC."""
+    name = variable.removeprefix(":")
+    if name in UTC_NAMES or POSIX_RULE.fullmatch(name):
+        return True
+    try:
+        with Path(os.environ.get("TZDIR") or ZONE_DIRECTORY, name).open("rb") as file:
+            return file.read(len(ZONE_FILE_MAGIC)) == ZONE_FILE_MAGIC
+    except (OSError, ValueError):
+        return False
+
+
 def _expand(variable: str, name: str) -> TimeZone:
+    # The year is part of the cache's key, because `leader cron` may outlive a table.
+    return _expand_around(time.gmtime(clock.wall_ms() // 1000).tm_year, variable, name)
+
+
+@cache
+def _expand_around(year: int, variable: str, name: str) -> TimeZone:
     """Build the table of UTC offset changes for the time zone whose `TZ` value is `variable`.
 
     It covers whole years, from last year to the year after next, so that all nodes get the same table.
     """
-    year = time.gmtime(clock.wall_ms() // 1000).tm_year
     start, end = (calendar.timegm((each, 1, 1, 0, 0, 0)) for each in (year - 1, year + 3))
     with _process_zone(variable):
         days = [day for day in range(start, end, DAY_S) if _offset_ms(day) != _offset_ms(day + DAY_S)]

@@ -18,7 +18,8 @@ from leader.cron.guarded_lines import (
     local_commands,
     started_programs,
 )
-from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
+from leader.cron.parser import CrontabLine, ParsedCrontab
+from leader.cron.syntax import ONCE_SHELL
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
 
 SETTINGS_OF_COMPOUND = re.compile(
@@ -210,6 +211,8 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if "--service" in call.parsed.values:  # it accepts no --timeout
                 summary, impact = "leader run --service has a schedule", "each scheduled run adds a process"
                 remedy = "start it once, from a systemd unit or with @reboot"
+                if crontab.host.scheduler:
+                    remedy = "start it once, outside the crontab"
                 yield CrontabProblem(
                     WARNING, "crontab-run-unbounded", line.entry.number, summary, impact, remedy
                 )
@@ -263,7 +266,7 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
         or any(call.name == "once" and call.parsed.needs_shell for _, call in line.calls)
         for line in crontab.calling
     )
-    if count < 2 or not crontab.host.cron.supports_shell:  # noqa: PLR2004 - the advice needs several lines
+    if count < 2 or crontab.host.scheduler or not crontab.host.cron.supports_shell:  # noqa: PLR2004 - the advice needs several lines
         return ""
     shell = crontab.host.once_shell
     return f"put these lines into a file of their own below SHELL={shell}, without leader once JOB --; or "

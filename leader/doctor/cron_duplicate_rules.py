@@ -12,7 +12,6 @@ from leader.cron.acceptance import ignores_malformed_file, malformed_lines
 from leader.cron.crontab_file import CrontabFile
 from leader.cron.dialects import CronDialect, fires_within, schedules_overlap
 from leader.cron.guarded_lines import ASSIGNMENT, command_name, local_commands, simple_commands
-from leader.cron.ownership import crontab_owner
 from leader.cron.parser import CrontabLine, IndexedJobLine, JobIndex, ParsedCrontab
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 from leader.doctor.cron_result_rules import TESTS
@@ -130,7 +129,7 @@ def _has_same_effect(line: IndexedJobLine, other: IndexedJobLine) -> bool:
 
 def _is_ignored(crontab: ParsedCrontab) -> bool:
     """Return whether cron ignores an installed file, whose lines then conflict with no other file's."""
-    if crontab_owner(crontab.name) is None:
+    if crontab.host.owner_of(crontab.name) is None:
         return False
     content = crontab.text.encode(errors="surrogateescape")
     if ignores_malformed_file(crontab.host.cron) and any(malformed_lines(crontab, content)):

@@ -56,7 +56,7 @@ def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a crontab that cron ignores because of its name, or because it is in another cron's spool."""
     path, cron = PurePath(crontab.name), crontab.host.cron
     impact = "so no job in it ever starts"
-    if crontab_user(crontab.name) and not has_valid_name(crontab.name, cron):
+    if crontab_user(crontab.name) and not has_valid_name(crontab.name, crontab.host):
         summary = f"{cron.name} does not read {path.parent}"
         remedy = f"install it with crontab(1): {shlex.join(['crontab', '-u', path.name, crontab.name])}"
         yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
@@ -166,12 +166,12 @@ def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             invalid.number,
             summary,
             crontab.error_impact,
-            "" if pasted else _syntax_hint(invalid),
+            "" if pasted else _syntax_hint(invalid, crontab),
             pasted,
         )
 
 
-def _syntax_hint(invalid: InvalidCrontabLine) -> str:
+def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
     text = invalid.line.strip()
     if invalid.reason == BAD_OPTION:
         return "write at most one -n before the command; a system crontab needs a user name before both"
@@ -180,7 +180,8 @@ def _syntax_hint(invalid: InvalidCrontabLine) -> str:
     if re.fullmatch(r"""["']?\w+["']?\s*=\s*""", text):
         return f'write the empty value in quotes: {text}""'
     if text.startswith("@"):
-        return "use @hourly, @daily, @weekly, @monthly, @yearly or @reboot, or the five fields"
+        last_names = "@monthly or @yearly" if crontab.host.scheduler else "@monthly, @yearly or @reboot"
+        return f"use @hourly, @daily, @weekly, {last_names}, or the five fields"
     if re.match(r"[*\d]", text):
         return f"write five fields, with no spaces in them: {', '.join(field.name for field in FIELDS)}"
     return "put a # in front of a comment, and join a continued command into one line"
@@ -284,7 +285,7 @@ def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a draft that was read without a user column, but may name a user who is unknown here."""
     if not crontab.is_format_guessed or crontab.has_users or crontab.host.cron is ANACRON:
         return
-    lines = ((line, _possible_user(line)) for line in crontab.checked_lines)
+    lines = ((line, possible_user(line)) for line in crontab.checked_lines)
     unknown: dict[str, int] = {}
     for line, word in lines:
         if word and not (
@@ -302,7 +303,7 @@ def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         )
 
 
-def _possible_user(line: CrontabLine) -> str:
+def possible_user(line: CrontabLine) -> str:
     """Return the first word of a command if the rest could be a command too, else ""."""
     word, rest, *_ = *line.entry.line[line.entry.start :].split(maxsplit=1), "", ""
     is_name = USER.fullmatch(word) and word not in KNOWN_COMMANDS

@@ -15,7 +15,8 @@ from leader.cron.guarded_lines import (
     simple_commands,
     started_programs,
 )
-from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
+from leader.cron.parser import CrontabLine, ParsedCrontab
+from leader.cron.syntax import ONCE_SHELL
 from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 
 SILENT_COMMANDS = {

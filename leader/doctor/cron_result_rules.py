@@ -207,7 +207,8 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             impact = "such a run is recorded as failed, and raises an alert"
             remedy = f"if you accept that {IDLE_SUCCESS}, "
             remedy += "" if edits else "write: TEST || exit 0; COMMAND"
-            if fixes and not job.error and not CATCH_UP.from_options(job.values):
+            can_test_first = fixes and not job.error and not crontab.host.scheduler
+            if can_test_first and not CATCH_UP.from_options(job.values):
                 remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
             severity = WARNING if fixes else INFO
             yield CrontabProblem(

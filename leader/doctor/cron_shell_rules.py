@@ -13,8 +13,8 @@ from leader.cron.guarded_lines import (
     command_name,
     simple_commands,
 )
-from leader.cron.parser import CRONTAB_VARIABLES, ONCE_SHELL, CrontabLine, ParsedCrontab
-from leader.cron.syntax import CrontabVariable
+from leader.cron.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
+from leader.cron.syntax import ONCE_SHELL, CrontabVariable
 from leader.doctor.cron_problem import (
     CRITICAL,
     USUAL_PATH,

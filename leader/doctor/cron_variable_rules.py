@@ -18,7 +18,8 @@ from leader.cron.guarded_lines import (
     command_name,
     simple_commands,
 )
-from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, ONCE_SHELL, CrontabLine, ParsedCrontab
+from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, CrontabLine, ParsedCrontab
+from leader.cron.syntax import ONCE_SHELL
 from leader.doctor.cron_problem import (
     CRITICAL,
     USUAL_PATH,
@@ -217,7 +218,7 @@ def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabPro
         if line.script
         for found in _assignments(line.script)
     ]
-    if others and ONCE_SHELL not in crontab.text:
+    if others and ONCE_SHELL not in crontab.text and not any(line.job for line in crontab.lines):
         names += [(setting.number, setting.name) for setting in crontab.crontab.settings]
     for number, name in names:
         if name in JOB_SETTING_OPTIONS:

@@ -6,7 +6,6 @@ from dataclasses import replace
 from leader.base.shell_parser import TextEdit
 from leader.cron.crontab_file import CrontabFile, is_backup, load_crontab
 from leader.cron.draft import load_draft
-from leader.cron.ownership import crontab_owner
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.doctor import (
     DoctorFinding,
@@ -20,6 +19,7 @@ from leader.doctor import (
     cron_process_rules,
     cron_result_rules,
     cron_retry_rules,
+    cron_scheduler_rules,
     cron_shell_rules,
     cron_timing_rules,
     cron_variable_rules,
@@ -51,6 +51,16 @@ ADVISORY_RULES = {
     cron_job_rules.check_cleanup_jobs,
 }
 """Rules that report nothing critical. The agent's scan skips them, because its CPU time is limited."""
+SYSTEM_CRON_RULES = {
+    cron_file_rules.check_file_name,
+    cron_file_rules.check_permissions,
+    cron_file_rules.check_spool_permissions,
+    cron_job_rules.check_per_machine_jobs,
+    cron_job_rules.check_cleanup_jobs,
+    cron_job_rules.check_mailed_output,
+    cron_result_rules.check_primary_tests,
+}
+"""Rules about cron's directories, its mail or lines without a guard. `leader cron` has none of these."""
 SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election", "crontab-program-missing"}
 """The problems that one change outside the crontab can fix for all lines."""
 
@@ -59,7 +69,7 @@ def check_crontab(
     file: CrontabFile, elections: Collection[str], host: CronHostEnvironment
 ) -> list[DoctorFinding]:
     """Run all rules on a crontab. Election names are not checked if `elections` is empty."""
-    load = load_crontab if crontab_owner(file.name) else load_draft
+    load = load_crontab if host.owner_of(file.name) else load_draft
     crontab = load(file.name, file.text, host, elections, file.status)
     return _to_findings(crontab, _problems(crontab, file.content))
 
@@ -79,6 +89,24 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     )
 
 
+def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
+    """Return the findings that keep `leader cron` from starting, at most one for each line."""
+    rules = cron_scheduler_rules
+    # A problem of the file or of a variable would be reported again for each line that it affects.
+    problems = list(rules.check_content(crontab)) or list(rules.check_settings(crontab))
+    if not problems:
+        problems += rules.check_entries(crontab)
+        problems += (
+            problem
+            for problem in _problems(crontab, skipped=ADVISORY_RULES)
+            if problem.severity is FindingSeverity.CRITICAL or problem.code == "crontab-setting-unknown"
+        )
+        problems += rules.check_other_dialects(crontab)
+        problems += rules.check_monitoring(crontab)
+    first_by_line = {problem.number: problem for problem in reversed(problems)}
+    return _to_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
+
+
 def _problems(
     crontab: ParsedCrontab, content: bytes = b"", skipped: Collection[object] = ()
 ) -> list[CrontabProblem]:
@@ -86,9 +114,13 @@ def _problems(
 
     Most rules skip files that do not use `leader`, unless the host asks for them.
     """
-    is_checked = crontab.uses_leader or crontab.host.is_deploy_check
+    is_checked = crontab.uses_leader or crontab.host.is_deploy_check or crontab.host.scheduler
     rules = RULES if is_checked else (cron_job_rules.check_unguarded,)
-    problems = list(check_encoding(content, crontab.host.cron, crontab.name))
+    problems: list[CrontabProblem] = []
+    if crontab.host.scheduler:
+        skipped = {*skipped, *SYSTEM_CRON_RULES}
+    else:
+        problems += check_encoding(content, crontab.host.cron, crontab.name)
     for rule in rules:
         if rule not in skipped:
             problems += rule(crontab)

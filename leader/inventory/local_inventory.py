@@ -15,6 +15,7 @@ from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config, JobsConfig
 from leader.cron.daemon import CronDaemonMonitor
+from leader.cron.scheduler_file import find_scheduler_crontab
 from leader.election.store import boot_id
 from leader.errors import ConfigurationError
 from leader.inventory.cron_table_file import open_cron_table_file
@@ -73,7 +74,8 @@ class LocalCrontabInventory:
         )
         self._heartbeats = heartbeats
         self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
-        self._cron = CronDaemonMonitor()
+        scheduler = find_scheduler_crontab(self._request.socket)
+        self._cron = CronDaemonMonitor(scheduler.pid if scheduler else 0)
         self._reload_monitor = CronDaemonMonitor()
         """Unlike `_cron`, it is also used while there is no guarded line: cron can overlook the first one."""
         self._table_file = open_cron_table_file(runtime_directory, boot_id(), lambda: self._reloads.state)

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.cron.scheduler_file import has_scheduler_file
 from leader.inventory.crontab_versions import CrontabVersions
 from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
 from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
@@ -41,7 +42,8 @@ async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
     Raises:
         OSError: the scanner could not start, failed or timed out.
     """
-    if root == Path("/") and os.geteuid() != 0:
+    # The packaged scanner has another user, so it would ignore the crontab of `leader cron`.
+    if root == Path("/") and os.geteuid() != 0 and not has_scheduler_file(request.socket):
         with socket.socket(socket.AF_UNIX) as connection:
             connection.setblocking(False)
             try:

@@ -18,6 +18,7 @@ from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
 from leader.jobs.once import exit_code_for, once
 from leader.jobs.options import GAP, JOB_SETTINGS, ParsedArguments
+from leader.jobs.scheduler_call import START_PIPE_VARIABLE
 from leader.jobs.start import SHELL, exec_or_report, open_standard_streams, print_error, shell_argv
 from leader.model.gap import max_wait_ms
 
@@ -60,6 +61,7 @@ def main(arguments: list[str]) -> int:
             print_error(PROGRAM, USAGE)
             return EXIT_USAGE
     line, args = os.fsencode(arguments[-1]), ParsedArguments()
+    is_mailed = manual_job is None and START_PIPE_VARIABLE not in os.environ
     try:
         args = args_for_line(line, dict(os.environ))
         if manual_job is not None:
@@ -70,7 +72,7 @@ def main(arguments: list[str]) -> int:
         return once(args, PROGRAM)
     except LeaderError as error:
         code = exit_code_for(error)
-        if code != UNDECIDED or manual_job is not None or os.isatty(2):
+        if code != UNDECIDED or not is_mailed or os.isatty(2):
             print_error(PROGRAM, str(error))
         elif should_report(
             f"{args.positionals[0]}.{'refused' if isinstance(error, Refused) else 'undecided'}"

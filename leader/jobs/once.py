@@ -35,6 +35,7 @@ from leader.jobs.options import (
     parse_job_arguments,
     retry_delays_ms,
 )
+from leader.jobs.scheduler_call import SchedulerCall
 from leader.jobs.start import (
     NOT_FOUND,
     callers_shell,
@@ -139,6 +140,8 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     path = client_socket(os.environ, args.values.get("--socket"))
     election = args.values.get("--election", "default")
     call = JobInvocation(path, job_argument(args), election, manual=options.is_manual)
+    scheduler_call = SchedulerCall()
+    scheduler_call.apply_due_time(call)
     if os.isatty(2) and options.is_forced:
         print_error(program, f"warning: {force_warning(fetch_running_copies(call))}")
     if "--late" in args.values:
@@ -150,8 +153,10 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     try:
         is_granted = is_claim_granted(response)
     except Undecided as error:
-        raise Undecided(f"{error}; {manual_run_advice(call)}") from None
+        advice = manual_run_advice(call, has_ssh=not scheduler_call.is_from_scheduler)
+        raise Undecided(f"{error}; {advice}") from None
     if is_granted:
+        scheduler_call.report_start()
         return run_class(call, response, args.command, options).run()
     # Exit code 0 would tell a caller that retries, such as systemd, that the job has now succeeded.
     if "leader-failed-code" in response and "--skipped-exit" not in args.values:
@@ -196,13 +201,15 @@ def fetch_running_copies(call: JobInvocation) -> "list[JobRunSummary]":
     return [run for job in jobs if job.election == call.election for run in job.running]
 
 
-def manual_run_advice(call: JobInvocation) -> str:
+def manual_run_advice(call: JobInvocation, *, has_ssh: bool) -> str:
     """Say how to start a job whose claim was not decided. Advise `--force` only if no leader is seen."""
     name = name_argument(call.job)
     with suppress(LeadershipUnknownError):
         status, headers, _ = request_leadership(call.path, call.election, now_ns() + REQUEST_TIMEOUT_NS)
         if status == NOT_LEADING and not headers.get("leader-holder"):
             return f"to run it here anyway: leader job run --force {name}"
+    if not has_ssh:
+        return f"to start it, run this in the leading replica: leader job run {name}"
     return f"to run it on the leader: leader job run --ssh USER@{{}} {name}"
 
 

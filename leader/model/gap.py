@@ -11,6 +11,8 @@ MAX_CLOCK_LAG_MS = 10_000
 """The tolerated lag of a node's clock; the wait must be this much shorter than the gap."""
 MIN_DEFAULT_WAIT_MS = 30_000
 """Long enough for a leader with a failed cron to hand over, however short the lease is."""
+MAX_CALL_DELAY_MS = 30_000
+"""How late `leader cron` may call a line. Rule R11 needs scheduled calls to end before a late one begins."""
 MANUAL_NONCE_PREFIX = "leader.manual-"
 """Marks a manual run, to which no gap applies. Even a restarted agent recognizes it this way."""
 LATE_NONCE_PREFIX = "leader.late-"

@@ -132,6 +132,8 @@ class OperatorCommandHandler:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._draining: list[PendingStepDown] = []
         self.current_pause = store.load()
+        self.is_exiting = False
+        """Whether `leader cron` has paused this node, and will stop the agent."""
 
     # Lifecycle.
 
@@ -324,6 +326,24 @@ class OperatorCommandHandler:
         ]
         return replace(result, warning="; ".join(filter(None, (result.warning, *warnings))))
 
+    async def pause_before_exit(
+        self, requests: Sequence[StepDownRequest], reason: str, peer: PeerCredentials
+    ) -> NodePauseResult:
+        """Pause at once for the stop of `leader cron`, and wait until nothing runs here.
+
+        This pause is not saved. So it works on a full disk, a restart forgets it, and an operator's own pause
+        applies again after that restart.
+
+        Raises:
+            Refused: the agent is shutting down.
+        """
+        pause = NodePause(reason, _describe_peer(peer), clock.wall_ms(), None)
+        async with self._pause_lock:
+            self.is_exiting = True
+            result = self._apply_pause(pause, peer)
+        await self._pending(requests).wait_until_idle(restarts_timeout=False)
+        return result
+
     def _best_successors(self) -> dict[str, str]:
         """Return the node that would take over each election; "" if none can, or this node does not lead."""
         now = clock.now_ns()
@@ -345,25 +365,29 @@ class OperatorCommandHandler:
                 await run_in_thread(lambda: self._store.save(pause))
             except OSError as error:
                 raise Refused(_pause_error_message("saved", error)) from error
-            self.current_pause = pause
-            self._changed.set()
-            self._event_bus.publish(
-                "paused",
-                "this node is paused" + (f" for {format_duration(for_ms)}" if for_ms else ""),
-                level=logging.WARNING,
-                reason=reason,
-                uid=peer.uid,
-                pid=peer.pid,
-            )
-            warning = self._no_candidate_warning()
-            self._eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
+            return self._apply_pause(pause, peer)
+
+    def _apply_pause(self, pause: NodePause, peer: PeerCredentials) -> NodePauseResult:
+        self.current_pause = pause
+        self._changed.set()
+        length = "" if pause.until_ms is None else f" for {format_duration(pause.until_ms - pause.since_ms)}"
+        self._event_bus.publish(
+            "paused",
+            f"this node is paused{length}",
+            level=logging.INFO if self.is_exiting else logging.WARNING,
+            reason=pause.reason,
+            uid=peer.uid,
+            pid=peer.pid,
+        )
+        warning = self._no_candidate_warning()
+        self._eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
         return NodePauseResult(pause.view(), warning)
 
     async def resume(self, peer: PeerCredentials) -> bool:
         """End the pause; return False if there was none.
 
         Raises:
-            Refused: the pause file cannot be removed, so the pause continues.
+            Refused: the node is exiting, or the pause file cannot be removed, so the pause continues.
         """
         return await self._run_shielded(self._resume(peer))
 
@@ -371,6 +395,10 @@ class OperatorCommandHandler:
         async with self._pause_lock:
             if self.current_pause is None:
                 return False
+            if self.is_exiting:
+                raise Refused(
+                    "this replica is stopping and calls no more jobs, so it must not lead: start another"
+                )
             try:
                 await run_in_thread(self._store.remove)
             except OSError as error:

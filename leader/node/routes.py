@@ -94,6 +94,7 @@ class OperatorRoutes:
         reason, for_ms = _read_pause(body)
         timeout_ms = body.number("timeout_ms", MAX_DURATION_MS)
         restarts_timeout = body.flag("restart_timeout")
+        before_exit = body.flag("before_exit")
         sender = body.name("within_election", "") if body.has("within_election") else ""
         requests = []
         for election in self._elections:
@@ -101,6 +102,8 @@ class OperatorRoutes:
             requests.append(_with_sender(request, body) if election == sender else request)
 
         async def action() -> object:
+            if before_exit:
+                return _describe_pause(await self._commands.pause_before_exit(requests, reason, peer))
             result = await self._commands.drain_and_pause(
                 requests, reason, for_ms, peer, restarts_timeout=restarts_timeout
             )

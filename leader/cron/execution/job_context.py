@@ -12,6 +12,7 @@ from leader.cron.execution.pam import login_umask, session_umask
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.ownership import crontab_user
 from leader.cron.service import default_path, pam_environment, service_umask
+from leader.cron.syntax import encode
 from leader.errors import Refused
 from leader.jobs.start import SHELL, original_environment
 
@@ -83,7 +84,7 @@ def job_context(local: LocalJobCrontabLine, *, is_started_by_cron: bool = False)
     has_users_session = is_started_by_cron and os.geteuid() != 0
     umask = session_umask(root, cron, account) if uses_pam(local, account) and not has_users_session else 0
     if is_started_by_cron:
-        umask |= _own_umask()
+        umask |= own_umask()
         inherited = {
             name: value
             for name, value in original_environment().items()
@@ -120,12 +121,8 @@ def cron_environment(
     return {**from_pam, **(inherited or {}), **defaults, **settings, **identity}
 
 
-def encode(text: str) -> bytes:
-    """Encode crontab text back to its original bytes, regardless of the current locale."""
-    return text.encode(errors="surrogateescape")
-
-
-def _own_umask() -> int:
+def own_umask() -> int:
+    """Return this process's umask."""
     umask = os.umask(UMASK_BITS)
     os.umask(umask)
     return umask

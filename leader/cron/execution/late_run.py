@@ -9,10 +9,13 @@ The line is a child of the launcher instead of cron, so it differs from a run on
   under cronie.
 - Its mail is sent when its shell ends, as UTF-8 unless CONTENT_TYPE is set. Output that cron would only log
   joins the launcher's.
+
+Under `leader cron`, none of this applies: the line is started and logged like a scheduled one.
 """
 
 import contextlib
 import os
+import signal
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,12 +24,17 @@ from typing import IO
 import psutil
 
 from leader.cron.daemon import CRON_NAMES
+from leader.cron.execution.container_log import ContainerLog
 from leader.cron.execution.job_context import JobContext, job_context, uses_pam
+from leader.cron.execution.logged_calls import CallMonitor, LoggedCall, shell_exit_code
 from leader.cron.execution.mail import CronMail, cron_mail
-from leader.cron.execution.manual_run import run_line, split_command
+from leader.cron.execution.manual_run import run_line, shell_arguments, split_command
 from leader.cron.execution.pam import check_account
+from leader.cron.execution.scheduler_context import scheduler_job_context
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
+from leader.cron.scheduler_file import SchedulerCrontab
 from leader.errors import Refused
+from leader.jobs.signal_pipe import MAX_POLL_MS, TERMINATING_SIGNALS, SignalPipe
 
 
 def is_started_by_cron() -> bool:
@@ -44,11 +52,13 @@ def run_late_line(local: LocalJobCrontabLine, tick_ms: int, *, inherits_from_cro
     Raises:
         Refused: cron would not run the line, it cannot be started, or its output was lost.
     """
+    option = f"--late={tick_ms}"
+    if local.scheduler:
+        return _run_and_log(local, option, tick_ms, local.scheduler)
     context = job_context(local, is_started_by_cron=inherits_from_cron)
     # For any other caller, cron has just checked the account.
     if os.geteuid() == 0 and uses_pam(local, context.account):
         check_account(cron_root(), local.cron, context.account.pw_name)
-    option = f"--late={tick_ms}"
     mail = None if os.isatty(1) else cron_mail(local, context, split_command(local, "")[0])
     if mail is None:
         return run_line(local, option, context)
@@ -56,6 +66,24 @@ def run_late_line(local: LocalJobCrontabLine, tick_ms: int, *, inherits_from_cro
         return _run_and_mail(local, option, context, mail)
     except OSError as error:
         raise Refused(f"its output cannot be stored for the mail: {error}") from None
+
+
+def _run_and_log(local: LocalJobCrontabLine, option: str, tick_ms: int, scheduler: SchedulerCrontab) -> int:
+    context, log = scheduler_job_context(scheduler, local.line.entry.settings), ContainerLog()
+    arguments, stdin = shell_arguments(local, option)
+    with SignalPipe({*TERMINATING_SIGNALS, signal.SIGCHLD}) as signals:
+        monitor = CallMonitor(log, signals)
+        call = LoggedCall(log, local.guard.job, tick_ms, context, [context.environment["SHELL"], *arguments])
+        monitor.calls.append(call)
+        call.send_input(stdin)
+        while monitor.calls:
+            for number in set(monitor.poll(MAX_POLL_MS)) - {signal.SIGCHLD}:
+                if call.is_running:
+                    call.send_signal(number)
+                elif not call.has_unlogged_result:
+                    monitor.calls.clear()  # only a daemon of the job still has the pipe
+    log.flush()
+    return shell_exit_code(call.process.returncode)
 
 
 def _run_and_mail(local: LocalJobCrontabLine, option: str, context: JobContext, mail: CronMail) -> int:

@@ -15,9 +15,10 @@ from typing import IO
 
 from leader.base.immutable import immutable
 from leader.cron.dialects import CRONIE, QUOTED_PRINTABLE
-from leader.cron.execution.job_context import JobContext, encode
+from leader.cron.execution.job_context import JobContext
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.service import read_cron_service
+from leader.cron.syntax import encode
 from leader.errors import Refused
 
 SENDMAIL = "usr/sbin/sendmail"

@@ -9,17 +9,23 @@ import os
 import signal
 from collections.abc import Iterator
 
-from leader.cron.execution.job_context import JobContext, encode, job_context
+from leader.cron.execution.job_context import JobContext, job_context
+from leader.cron.execution.logged_calls import shell_exit_code
+from leader.cron.execution.scheduler_context import SchedulerJobContext, scheduler_job_context
 from leader.cron.job_lines import LocalJobCrontabLine
 from leader.cron.parser import PERCENT
+from leader.cron.syntax import encode
 from leader.errors import Refused
-from leader.jobs.foreground import SIGNALLED
 from leader.jobs.output_relay import JobOutputRelay
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS
 from leader.model.job_status import OutputTextDecoder
 
 
-def run_line(local: LocalJobCrontabLine, option: str = "--manual", context: JobContext | None = None) -> int:
+def run_line(
+    local: LocalJobCrontabLine,
+    option: str = "--manual",
+    context: JobContext | SchedulerJobContext | None = None,
+) -> int:
     """Run a crontab line now, as cron would, and return its exit code.
 
     The command runs in a new session, connected only through pipes, so that another user's code cannot
@@ -29,15 +35,14 @@ def run_line(local: LocalJobCrontabLine, option: str = "--manual", context: JobC
     Raises:
         Refused: the line's user or home directory is missing, its shell cannot start, or its output was lost.
     """
-    context = context or job_context(local)
-    command, stdin = split_command(local, option)
-    options = [option, local.line.job.names[0]] if local.line.job else []
+    context = context or _default_context(local)
+    arguments, stdin = shell_arguments(local, option)
     decoder = OutputTextDecoder()
     try:
         relay = JobOutputRelay(lambda data: decoder.decode(data, final=not data).encode())
         relay.mark_as_cron_output()
         with relay:
-            process = context.start([context.environment["SHELL"], *options, "-c", command])
+            process = context.start([context.environment["SHELL"], *arguments])
             with _forward_signals(process.pid):
                 process.communicate(encode(stdin))
     except (OSError, ValueError) as error:
@@ -45,7 +50,20 @@ def run_line(local: LocalJobCrontabLine, option: str = "--manual", context: JobC
     relay.wait_drained()
     if relay.write_errno:
         raise Refused(f"the line ran, but its output cannot be written: {os.strerror(relay.write_errno)}")
-    return process.returncode if process.returncode >= 0 else SIGNALLED - process.returncode
+    return shell_exit_code(process.returncode)
+
+
+def _default_context(local: LocalJobCrontabLine) -> JobContext | SchedulerJobContext:
+    if local.scheduler:
+        return scheduler_job_context(local.scheduler, local.line.entry.settings)
+    return job_context(local)
+
+
+def shell_arguments(local: LocalJobCrontabLine, option: str) -> tuple[list[str], str]:
+    """Return the arguments and the input for a line's SHELL, with `option` on each of its guards."""
+    command, stdin = split_command(local, option)
+    options = [option, local.line.job.names[0]] if local.line.job else []
+    return [*options, "-c", command], stdin
 
 
 def split_command(local: LocalJobCrontabLine, option: str = "--manual") -> tuple[str, str]:

@@ -1,0 +1,90 @@
+"""`leader cron FILE`: check a crontab, and run it beside an agent.
+
+The scheduler runs for months in every replica. So it parses its own options, and leaves the checks to a child
+process, which keeps typer, the doctor and the parsers out of its memory.
+"""
+
+import gc
+import os
+from contextlib import suppress
+
+from leader.base import clock
+from leader.base.paths import choose_client_socket
+from leader.base.plurals import format_count
+from leader.base.sanitize import printable
+from leader.cron.isolation import IsolatedFailure, map_isolated
+from leader.cron.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
+from leader.errors import ConfigurationError, UsageError
+from leader.jobs.options import parse_arguments
+from leader.jobs.signal_pipe import SignalPipe
+from leader.scheduler.agent_process import AgentProcess
+from leader.scheduler.directories import choose_runtime_paths, choose_state_directory, lock_runtime_directory
+from leader.scheduler.service import HANDLED_SIGNALS, STOP_SIGNALS, Scheduler
+from leader.scheduler.timetable import ScheduledLine
+
+MAX_CHECK_CPU_S, CHECK_TIMEOUT_S = 15.0, 300.0
+CheckedCrontab = tuple[SchedulerCrontab, list[ScheduledLine]]
+
+
+def main(arguments: list[str]) -> int | None:
+    """Run `leader cron` and return its exit code, or None if help was requested.
+
+    Raises:
+        UsageError: the arguments, which begin with `cron`, are invalid.
+        ConfigurationError: the crontab, a variable or a directory is unusable.
+        AgentAlreadyRunningError: another process uses the runtime directory.
+    """
+    parsed = parse_arguments(arguments[1:], (), ("--check",), "`leader cron --help`")
+    if parsed is None:
+        return None
+    files = [*parsed.positionals, *parsed.command]
+    if len(files) != 1 or not files[0]:
+        raise UsageError("name one crontab, as in: leader cron /app/crontab")
+    gc.enable()  # the entry point disables it during the imports
+    if "--check" in parsed.values:
+        socket = os.path.abspath(choose_client_socket(os.environ))  # noqa: PTH100 - a string
+        _, lines = _check(files[0], socket, needs_configuration=False)
+        print(f"{printable(files[0])} is valid, and has {format_count(len(lines), 'scheduled line')}")
+        return 0
+    with SignalPipe(set(HANDLED_SIGNALS)) as signals:
+        return _serve(files[0], signals)
+
+
+def _serve(file: str, signals: SignalPipe) -> int:
+    started_ms = clock.wall_ms()
+    paths = choose_runtime_paths(os.environ)
+    crontab, lines = _check(file, str(paths.socket), needs_configuration=True)
+    if not STOP_SIGNALS.isdisjoint(signals.wait(clock.now_ns())):
+        return 0
+    lock = lock_runtime_directory(paths)
+    try:
+        state_directory = choose_state_directory(os.environ, paths)
+        try:
+            publish_scheduler_crontab(crontab)
+            agent = AgentProcess(crontab.socket, state_directory)
+        except OSError as error:
+            raise ConfigurationError(f"no agent can start in {paths.directory}: {error.strerror}") from None
+        return Scheduler(crontab, lines, started_ms, agent, signals).run()
+    finally:
+        with suppress(OSError):
+            scheduler_file(crontab.socket).unlink()
+        lock.release()
+
+
+def _check(file: str, socket: str, *, needs_configuration: bool) -> CheckedCrontab:
+    scheduler_pid = os.getpid()
+
+    def check_in_child(file: str) -> CheckedCrontab | list[str]:
+        from leader.cli.cron_check import load_checked_crontab  # noqa: PLC0415 - see the module's docstring
+
+        try:
+            return load_checked_crontab(file, socket, scheduler_pid, needs_configuration=needs_configuration)
+        except ConfigurationError as error:
+            return list(error.problems)
+
+    (result,) = map_isolated(check_in_child, [file], max_cpu_s=MAX_CHECK_CPU_S, timeout_s=CHECK_TIMEOUT_S)
+    if isinstance(result, IsolatedFailure):
+        raise ConfigurationError(f"{file} cannot be parsed: move its longest commands into scripts")
+    if isinstance(result, list):
+        raise ConfigurationError(result)
+    return result

@@ -1,0 +1,54 @@
+"""Check the configuration, variables and crontab of `leader cron`, with the doctor's rules."""
+
+import os
+from dataclasses import replace
+
+from leader.base.paths import may_exist
+from leader.cli.crontabs import resolve_any_call, shell_syntax_error
+from leader.config.load import DEFAULT_PATH, load
+from leader.cron.crontab_file import load_crontab
+from leader.cron.host import local_host
+from leader.cron.scheduler_file import SchedulerCrontab
+from leader.doctor.cron_scheduler_rules import setting_error
+from leader.doctor.crontab import scheduler_refusals
+from leader.errors import ConfigurationError
+from leader.scheduler.lines import read_scheduler_crontab, scheduled_lines
+from leader.scheduler.timetable import ScheduledLine
+
+MAX_REPORTED_LINES = 10
+
+
+def load_checked_crontab(
+    file: str, socket: str, scheduler_pid: int, *, needs_configuration: bool
+) -> tuple[SchedulerCrontab, list[ScheduledLine]]:
+    """Return the crontab and its lines.
+
+    Raises:
+        ConfigurationError: with one sentence for each bad line or variable.
+    """
+    crontab = read_scheduler_crontab(file, socket, scheduler_pid)
+    host = replace(
+        local_host().with_scheduler(crontab),
+        resolve_call=resolve_any_call,
+        check_syntax=shell_syntax_error,
+        is_trusted=lambda _user: True,
+    )
+    for name, value in {**crontab.settings, "TZ": crontab.zone_variable}.items():
+        if error := setting_error(name, value, host):
+            raise ConfigurationError(f"environment: {error}")
+    elections = _configured_elections() if needs_configuration else ()
+    parsed = load_crontab(crontab.name, crontab.text, host, elections)
+    if findings := scheduler_refusals(parsed)[:MAX_REPORTED_LINES]:
+        raise ConfigurationError("; ".join(filter(None, (each.what, each.remedy))) for each in findings)
+    return crontab, list(scheduled_lines(parsed))
+
+
+def _configured_elections() -> tuple[str, ...]:
+    # The loader would recommend `leader setup`, or keys for a file that a container does not have.
+    missing = [name for name in ("LEADER_CLUSTER", "LEADER_QUORUM") if not os.environ.get(name)]
+    if missing and not (os.environ.get("LEADER_CONFIG") or may_exist(DEFAULT_PATH)):
+        raise ConfigurationError(
+            f"set {' and '.join(missing)} for this container, as in: "
+            "LEADER_CLUSTER=shop LEADER_QUORUM=redis://HOST:6379"
+        )
+    return tuple(load().elections)

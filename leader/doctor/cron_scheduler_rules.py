@@ -1,0 +1,96 @@
+"""Further rules for the crontab of `leader cron`, which refuses to start where a system cron would guess."""
+
+import os
+import re
+from collections.abc import Iterator
+
+from leader.base.capacity import MAX_LINES
+from leader.base.shell_parser import TextEdit
+from leader.cron.dialects import DAYS
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
+from leader.cron.time_zones import is_known_zone, named_zone
+from leader.doctor.cron_file_rules import possible_user
+from leader.doctor.cron_problem import CRITICAL, CrontabProblem
+from leader.jobs.crontab_shell import FROM_CRONTAB
+from leader.model.schedule import UTC
+
+IMPACT = "so `leader cron` does not start"
+WEEKDAY = f"(?:{'|'.join(DAYS)})"
+WEEKDAY_FIELD = re.compile(rf"{WEEKDAY}(?:[,-]{WEEKDAY})*\s", re.IGNORECASE)
+LITERAL_PERCENT = re.compile(r"[^%#]*(?:\d%\s|[/=]%|\bprintf\s+%)")
+"""Further places in which a first % is hardly meant to end the command."""
+
+
+def setting_error(name: str, value: str, host: CronHostEnvironment) -> str:
+    """Return why a variable of the crontab or of the container is invalid, or ""."""
+    if name in ("TZ", "CRON_TZ") and value:
+        is_valid = is_known_zone(value) and (name == "TZ" or named_zone(value) is not None)
+        remedy = "use a name such as Europe/Berlin, and install tzdata"
+        return "" if is_valid else f"{name} is {value!r}, which is no known time zone: {remedy}"
+    job = host.resolve_line("true", {name: value}, "") if name in FROM_CRONTAB else None
+    return job.error if job else ""
+
+
+def check_content(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a file that is no text, or has more jobs than the agent can monitor."""
+    before, nul, _ = crontab.text.partition("\0")
+    if nul:
+        summary, remedy = "the line has a NUL byte", "save the file as text in UTF-8"
+        yield CrontabProblem(CRITICAL, "crontab-encoding", before.count("\n") + 1, summary, IMPACT, remedy)
+    for entry in crontab.crontab.entries[MAX_LINES : MAX_LINES + 1]:
+        summary, remedy = f"the file has more than {MAX_LINES} jobs", "move the rest to another cluster"
+        yield CrontabProblem(CRITICAL, "crontab-too-long", entry.number, summary, IMPACT, remedy)
+
+
+def check_settings(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report an invalid variable at its own line, rather than at each job below it."""
+    for setting in crontab.crontab.settings:
+        if error := setting_error(setting.name, setting.value, crontab.host):
+            if setting.name not in setting.line:  # it was written as SHELL
+                error = error.replace(setting.name, "SHELL")
+            yield CrontabProblem(CRITICAL, "crontab-refused", setting.number, error, IMPACT)
+
+
+def check_entries(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `@reboot`, and the user column of a file that was written for /etc/cron.d."""
+    host = crontab.host
+    for line in crontab.lines:
+        entry, word = line.entry, possible_user(line)
+        if entry.schedule is None:
+            summary, remedy = "@reboot has no scheduled time", "run that command in the image's entrypoint"
+            yield CrontabProblem(CRITICAL, "crontab-reboot", entry.number, summary, IMPACT, remedy)
+        elif word and host.is_user(word) and not host.has_program(word, crontab.path(entry)):
+            summary = f"{word} is a user, but this crontab has no user column"
+            command = entry.line[entry.start + len(word) :].lstrip()
+            edit = TextEdit(entry.start, len(entry.line) - len(command), "")
+            yield CrontabProblem(CRITICAL, "crontab-user-extra", entry.number, summary, IMPACT, edits=(edit,))
+
+
+def check_other_dialects(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report lines from a scheduler such as supercronic, which are valid here but mean something else."""
+    for entry in crontab.crontab.entries:
+        if WEEKDAY_FIELD.match(entry.line, entry.start):
+            summary, remedy = "the schedule has six fields", "leave out the seconds"
+            yield CrontabProblem(CRITICAL, "crontab-schedule", entry.number, summary, IMPACT, remedy)
+        if LITERAL_PERCENT.match(entry.line[entry.start :].replace(r"\%", "")):
+            summary, remedy = "a % ends the command here", r"write it as \%"
+            yield CrontabProblem(CRITICAL, "crontab-percent", entry.number, summary, IMPACT, remedy)
+
+
+def check_monitoring(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report lines whose missed runs this replica's agent could not notice."""
+    assert crontab.host.scheduler is not None
+    own_socket = os.path.realpath(crontab.host.scheduler.socket)
+    for line in crontab.lines:
+        try:
+            sockets = {os.path.realpath(socket) for socket, _ in inventory_lines(crontab, line, UTC)}
+        except UnresolvableCronLineError:
+            sockets = set()
+        if not sockets:
+            summary = "the job's name, election or socket is known only when the line runs"
+            remedy = "write it without variables, and move complex commands into a script"
+            yield CrontabProblem(CRITICAL, "crontab-refused", line.entry.number, summary, IMPACT, remedy)
+        elif sockets != {own_socket}:
+            summary, remedy = "the line uses another agent", "remove LEADER_SOCKET or --socket"
+            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, IMPACT, remedy)

@@ -1,0 +1,107 @@
+"""Decide which lines to call, from readings of the wall clock. Times are Unix milliseconds.
+
+A system cron makes up for the minutes that it has slept through. In a cluster, another node has probably run
+them, and a call that is minutes late could repeat a run that the Redis servers no longer store. So a minute
+that is noticed late is skipped. If no replica called it, the missed-run check reports it, and the launcher
+may start it with the proofs of R11 and R12. That check uses the same `due_times`.
+
+After a step back of the clock, lines with a wildcard in the minute or hour continue, since they stand for an
+interval. A line with a fixed time has had its run, and waits until the clock passes the latest minute seen.
+As in cron(8), a step of more than three hours is a correction, after which all lines follow the new time.
+"""
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from leader.base.durations import MINUTE_MS
+from leader.base.immutable import immutable
+from leader.model.gap import MAX_CALL_DELAY_MS
+from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
+from leader.model.schedule import Schedule, TimeZone
+
+MAX_NOTICE_DELAY_MS = 10_000
+
+
+@immutable
+class ScheduledLine:
+    """A crontab line, as it is called."""
+
+    job: str
+    schedule: Schedule
+    zone_name: str
+    """Its `CRON_TZ`, or "" for the scheduler's zone."""
+    command: str
+    stdin: str
+    settings: Mapping[str, str]
+    has_inner_guard: bool
+    """Whether the command asks the agent again, as in `leader is-leader && job`."""
+
+
+class DueCall(NamedTuple):
+    """A line, and the minute for which it is called."""
+
+    line: ScheduledLine
+    due_ms: int
+
+
+class SkippedMinutes(NamedTuple):
+    """The first and last of some minutes that were noticed too late."""
+
+    first_ms: int
+    last_ms: int
+
+
+class ClockProgress(NamedTuple):
+    """What has happened since the previous reading of the clock."""
+
+    is_new_minute: bool = False
+    skipped: SkippedMinutes | None = None
+    expired: tuple[DueCall, ...] = ()
+    """The calls that were still pending, and are now too late."""
+
+
+class Timetable:
+    """Turns readings of the clock into `pending` calls. Call `advance` before taking each of them."""
+
+    def __init__(
+        self, lines: Sequence[ScheduledLine], zone_of: Callable[[str], TimeZone], started_ms: int
+    ) -> None:
+        """Begin with the first minute after `started_ms`. `zone_of` resolves a line's `zone_name`."""
+        self.pending: deque[DueCall] = deque()
+        self._lines, self._zone_of = lines, zone_of
+        self._minute_ms = self._latest_minute_ms = started_ms - started_ms % MINUTE_MS
+        self._is_stopped = False
+
+    def stop(self) -> None:
+        """Begin no further minute. The pending calls stay, since all other replicas may be stopping too."""
+        self._is_stopped = True
+
+    def advance(self, now_ms: int) -> ClockProgress:
+        """Drop the calls that are too late, and add those of a minute that has just begun."""
+        expired: tuple[DueCall, ...] = ()
+        if self.pending and abs(now_ms - self.pending[0].due_ms) > MAX_CALL_DELAY_MS:
+            expired, self.pending = tuple(self.pending), deque()
+        previous_ms, minute_ms = self._minute_ms, now_ms - now_ms % MINUTE_MS
+        self._minute_ms = minute_ms
+        if self._latest_minute_ms - now_ms > CLOCK_CHANGE_MARGIN_MS:
+            self._latest_minute_ms = minute_ms
+        if minute_ms <= previous_ms or self._is_stopped:
+            return ClockProgress(expired=expired)
+        is_in_time = now_ms - minute_ms <= MAX_NOTICE_DELAY_MS
+        if is_in_time:
+            self.pending += self._due_calls(minute_ms)
+        self._latest_minute_ms = max(self._latest_minute_ms, minute_ms)
+        skipped = SkippedMinutes(previous_ms + MINUTE_MS, minute_ms - MINUTE_MS if is_in_time else minute_ms)
+        return ClockProgress(True, skipped if skipped.first_ms <= skipped.last_ms else None, expired)
+
+    def _due_calls(self, minute_ms: int) -> list[DueCall]:
+        is_repeated = minute_ms <= self._latest_minute_ms
+        zones = {name: self._zone_of(name) for name in {line.zone_name for line in self._lines}}
+        return [
+            DueCall(line, minute_ms)
+            for line in self._lines
+            # Exactly the lines with a fixed time adjust for summer time.
+            if not (is_repeated and line.schedule.adjusts_for_dst)
+            if minute_ms in line.schedule.due_times(zones[line.zone_name], minute_ms - 1, minute_ms)
+        ]
