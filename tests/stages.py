@@ -69,6 +69,7 @@ PROCESS = [
     "integration/test_agent_process.py",
     "integration/test_agent_reload.py",
     "integration/test_run_log_follow.py",
+    "e2e/test_container_cron.py",
     # The guards and the library.
     "e2e/test_is_leader_faults.py",
     "e2e/test_is_leader_shell.py",
@@ -107,6 +108,7 @@ PROCESS = [
 
 DEBIAN13 = [
     "packaging/test_container_cluster.py",
+    "packaging/test_container_guide.py",
     "packaging/test_cron_dialects.py",
     "packaging/test_debian13.py",
     "packaging/test_late_run_conditions.py",

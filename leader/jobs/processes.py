@@ -131,12 +131,12 @@ def adopt_orphans() -> None:
     _prctl(PR_SET_CHILD_SUBREAPER, 1)
 
 
-def die_with_parent(number: int = signal.SIGKILL) -> None:
-    """Ask Linux to send this process a signal when its parent exits.
+def die_with_parent() -> None:
+    """Ask Linux to kill this process when its parent exits.
 
     The setting survives an exec, except that of a setuid program.
     """
-    _prctl(PR_SET_PDEATHSIG, number)
+    _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 class _CFunction(_ctypes.CFuncPtr):

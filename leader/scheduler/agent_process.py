@@ -63,5 +63,6 @@ class AgentProcess:
 
 def _prepare_child() -> None:
     # Under a supervisor, the container outlives a killed scheduler. Its agent would lead without a cron.
-    die_with_parent(signal.SIGTERM)
+    # After SIGKILL, the next agent gets the locks at once, and resumes the lease (R5).
+    die_with_parent()
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})  # until the agent can handle a reload

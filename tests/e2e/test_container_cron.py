@@ -1,0 +1,216 @@
+"""`leader cron` with real agents, servers and signals. The tests set the clock instead of waiting for it."""
+
+import os
+import signal
+import subprocess
+
+import psutil
+import pytest
+
+from tests.support.polling import until
+from tests.support.replicas import COMMAND, replica_group
+
+pytestmark = pytest.mark.needs("root", "unshare", "nsenter", "setpriv", "gcc")
+
+WAITING = "echo $LEADER_NODE >> began; until [ -e go ]; do sleep 0.1; done; echo finished"
+NEVER = "0 0 31 2 *"
+PAUSED = "this node is paused"
+
+
+@pytest.fixture
+def group():
+    """Provide Redis servers for replicas."""
+    with replica_group() as started:
+        yield started
+        print(started.describe())  # noqa: T201 - pytest shows this only after a failure
+
+
+def start_waiting_job(group, more: str = "", count: int = 1):
+    """Start replicas, and return the one that runs a job until the file `go` exists."""
+    group.start(f"1 * * * * LEADER_JOB=slow {WAITING}\n{more}", count)
+    group.set_time(1)
+    (name,) = until(lambda: group.lines("began"), "the job has started")
+    return next(replica for replica in group.replicas if replica.name == name)
+
+
+def test_each_line_runs_once_and_is_logged_only_where_it_runs(group):
+    """The minute is noticed 4 s late, and still dates the runs. Existing guards keep working."""
+    group.start(
+        "SHELL=/bin/bash\r\n"
+        "* * * * * LEADER_JOB=plain echo ${LEADER_TICK:11}; printf error >&2; exit 3\r\n"
+        "* * * * * leader once own -c 'echo ${LEADER_TICK:11}'\r\n"
+        "* * * * * LEADER_JOB=input cat%first%100\\%\r\n"
+        "CRON_TZ=<+0530>-5:30\r\n"
+        "1 12 * * * LEADER_JOB=wrong-zone true\r\n"
+        "31 17 * * * LEADER_JOB=zoned true"
+    )
+    group.set_time(1, 4)
+    until(lambda: sum(each.output.count(" after ") for each in group.replicas) == 4, "all jobs have ended")
+    for replica in group.replicas:
+        replica.signal()
+        assert replica.wait() == 0
+    logs = {}
+    for line in "".join(replica.output for replica in group.replicas).splitlines():
+        job, _, text = line.partition(" | ")
+        logs.setdefault(job, []).append(text.partition(" after ")[0].partition(" the run")[0])
+    del logs["leader cron"]
+    assert logs == {
+        "plain": ["leader: started", "12:01:00Z", "error", "leader: failed with exit code 3"],
+        "own": ["leader: started", "12:01:00Z", "leader: done"],
+        "input": ["leader: started", "first", "100%", "leader: done"],
+        "zoned": ["leader: started", "leader: done"],
+    }
+
+
+def test_scheduled_and_manual_runs_get_the_schedulers_conditions_without_its_secrets(group):
+    """Only the entrypoint sets them. An edit of the original crontab has no effect."""
+    line = "* * * * * LEADER_JOB=show; { env; echo UMASK=$(umask); echo FILES=$(ulimit -n); } > conditions\n"
+    entrypoint = f"export DATABASE_URL='pg://a b'; umask 027; ulimit -S -n 500; {COMMAND}"
+    replica = group.start(f"MODE=nightly\n{line}", 1, entrypoint=entrypoint)
+    (group.app / "crontab").write_text("* * * * * LEADER_JOB=show false\n")
+    assert replica.run("job", "run", "show", "--timeout=30s").returncode == 0
+    manual = dict(line.split("=", 1) for line in group.lines("conditions"))
+    group.set_time(1)
+    until(lambda: "show | leader: done" in replica.output, "the scheduled run has ended")
+    scheduled = dict(line.split("=", 1) for line in group.lines("conditions"))
+    expected = {"DATABASE_URL": "pg://a b", "MODE": "nightly", "PWD": str(group.app), "UMASK": "0027"}
+    assert expected.items() <= manual.items() & scheduled.items()
+    assert manual.keys() == scheduled.keys()
+    assert not {"LEADER_QUORUM", "LEADER_ON_TROUBLE"} & scheduled.keys()
+    assert scheduled["FILES"] == "500"
+
+
+def test_commands_give_advice_for_a_container(group):
+    """Neither SSH nor a configuration file exists there."""
+    leader = group.start(f"{NEVER} LEADER_JOB=rare true\n")
+    (follower,) = set(group.replicas) - {leader}
+    until(lambda: f"{leader.name} leads" in follower.agent_log, "the follower knows the leader")
+    refusal = follower.run("job", "run", "rare", "--timeout=30s").stderr
+    assert leader.name in refusal
+    assert "ssh" not in refusal
+    assert "LEADER_KEEP_OUTPUT" in follower.run("config", "set", "jobs.keep_output", "true").stderr
+    report = follower.query("doctor")
+    assert f"crontab {group.app}/crontab" in report["checked"]
+    assert [each for each in report["findings"] if each["code"].startswith("crontab")] == []
+
+
+def test_stop_hands_over_and_lets_the_job_finish(group):
+    """The next minute runs elsewhere meanwhile, and nobody can make the stopping replica lead again."""
+    old = start_waiting_job(group, "2 * * * * echo $LEADER_NODE >> next\n", count=2)
+    (other,) = set(group.replicas) - {old}
+    old.signal()
+    until(lambda: PAUSED in old.agent_log, "the replica has handed over")
+    assert old.run("resume").returncode == 1
+    group.set_time(2)
+    assert until(lambda: group.lines("next"), "the next minute has run") == [other.name]
+    (group.app / "go").touch()
+    assert old.wait() == 0
+    assert "slow | finished\nslow | leader: done" in old.output
+    assert "done" in other.run("jobs", "slow", "--timeout=30s").stdout
+
+
+def test_stopping_replica_stays_a_candidate_for_its_waiting_call_and_its_inner_guard(group):
+    """The signal comes before the first election, and no other replica has called the line."""
+    (group.app / "crontab").write_text("* * * * * sleep 1; leader is-leader && echo led >> ran\n")
+    group.set_time(0, 30)
+    replica = group.add()
+    until(lambda: "agent starts" in replica.agent_log, "the agent has started")
+    group.set_time(1)
+    until(lambda: len(replica.scheduler.children()) == 2, "the call waits")
+    replica.signal()
+    assert replica.wait() == 0
+    assert group.lines("ran") == ["led"]
+
+
+def test_stop_waits_for_a_manual_run(group):
+    """That run is no child of the scheduler."""
+    replica = group.start(f"{NEVER} LEADER_JOB=slow {WAITING}; sleep 2; touch ended\n", 1)
+    command = replica.exec_command("job", "run", "slow", "--timeout=30s")
+    with subprocess.Popen(command, env=replica.environment):
+        until(lambda: group.lines("began"), "the job has started")
+        replica.signal()
+        until(lambda: PAUSED in replica.agent_log, "the replica has handed over")
+        (group.app / "go").touch()
+        assert replica.wait() == 0
+    assert (group.app / "ended").exists()
+
+
+def test_second_signal_stops_the_jobs(group):
+    """The agent still records the result."""
+    replica = start_waiting_job(group)
+    replica.signal(signal.SIGINT)
+    until(lambda: PAUSED in replica.agent_log, "the replica has handed over")
+    replica.signal(signal.SIGQUIT)
+    assert replica.wait() == 0
+    assert "slow | leader: failed with exit code 143" in replica.output
+    assert "job=slow state=failed" in replica.agent_log
+
+
+@pytest.mark.parametrize("has_own_pause", [False, True])
+def test_restart_forgets_the_pause_of_the_stop_but_keeps_an_operators(group, has_own_pause):
+    """The platform has killed the replica during its stop."""
+    replica = start_waiting_job(group)
+    if has_own_pause:
+        assert replica.run("pause", "--reason", "repair").returncode == 0
+    replica.signal()
+    until(lambda: "its container is stopping" in replica.agent_log, "the replica has handed over")
+    replica.signal(signal.SIGKILL)
+    replica.wait()
+    restarted = group.add(replica.name)
+    pause = until(lambda: restarted.query("status"), "the agent responds")["pause"]
+    assert (pause and pause["reason"]) == ("repair" if has_own_pause else None)
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+def test_replica_fails_without_its_agent_although_a_job_is_running(group, number):
+    """Even a clean exit of the agent is a failure, unless the scheduler has asked for it."""
+    replica = start_waiting_job(group)
+    replica.agent.send_signal(number)
+    assert replica.wait() != 0
+    assert "the agent has ended" in replica.output
+
+
+def test_agent_ends_if_the_scheduler_is_killed_under_a_supervisor(group):
+    """Process 1 lives on, so nothing else would end the agent."""
+    replica = group.start(f"{NEVER} true\n", 1, entrypoint="leader cron crontab; sleep 600 & wait")
+    agent = replica.agent
+    replica.scheduler.kill()
+    until(lambda: not agent.is_running(), "the agent has ended")
+    assert replica.is_running
+
+
+def test_orphans_are_reaped_and_do_not_prevent_a_stop(group):
+    """One orphan prints after the job's end, and the other keeps the job's pipe open."""
+    replica = group.start("* * * * * LEADER_JOB=parent true; (sleep 1; echo $$ late) & sleep 600 &\n", 1)
+    group.set_time(1)
+    until(lambda: " late\n" in replica.output and "leader: done" in replica.output, "the orphan has printed")
+    until(lambda: len(replica.init.children()) == 2, "only the scheduler and the daemon are left")
+    assert psutil.STATUS_ZOMBIE not in [child.status() for child in replica.init.children()]
+    replica.signal()
+    assert replica.wait() == 0
+
+
+def test_blocked_log_delays_neither_a_call_nor_the_stop(group):
+    """Each run prints more than the pipe and the queue hold."""
+    reading, writing = os.pipe()
+    with os.fdopen(reading), os.fdopen(writing, "w"):
+        replica = group.start("* * * * * seq 200000; echo $LEADER_TICK >> ran\n", 1, stdout=writing)
+        for minute in (1, 2):
+            group.set_time(minute)
+            until(lambda: len(group.lines("ran")) == minute, "the job has ended")  # noqa: B023
+        replica.signal()
+        assert replica.wait() == 0
+
+
+def test_second_scheduler_is_refused_and_leaves_the_copy_alone(group):
+    """A copy that a job has deleted is written again, and SIGHUP reloads the agent."""
+    replica = group.start(f"{NEVER} true\n", 1)
+    copy = replica.runtime / "leader.sock.cron"
+    content = copy.read_bytes()
+    second = replica.run("cron", "/dev/null")
+    assert (second.returncode, second.stderr.count("\n"), copy.read_bytes()) == (75, 1, content)
+    copy.unlink()
+    group.set_time(1)
+    assert until(copy.read_bytes, "the copy is back") == content
+    replica.signal(signal.SIGHUP)
+    until(lambda: replica.agent_log.count("guarded_lines=1") == 2, "the reloaded agent has the line")

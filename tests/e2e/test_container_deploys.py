@@ -1,0 +1,87 @@
+"""Deploys replace the replicas of `leader cron`, in real time."""
+
+import pytest
+
+from tests.support.polling import until
+from tests.support.replicas import replica_group
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "unshare", "nsenter", "setpriv", "gcc"),
+    pytest.mark.timeout(1000),
+]
+
+CRONTAB = """\
+* * * * * LEADER_JOB=quick echo $LEADER_TICK >> quick
+* * * * * LEADER_JOB=slow LEADER_OVERLAP=skip echo $LEADER_TICK >> began; sleep 5; echo $LEADER_TICK >> ended
+* * * * * leader once own -c 'echo $LEADER_TICK >> own'
+* * * * * leader is-leader && echo $LEADER_TICK >> checked
+"""
+DEPLOYS = [
+    # The seconds from the minute at which each new replica starts, and the old leader and follower stop.
+    {"new": (-15, -15), "leader": -0.3, "follower": -0.3},
+    {"new": (-15, -15), "leader": 0, "follower": 0},
+    {"new": (-15, -15), "leader": 0.05, "follower": 0.05},
+    {"new": (-15, 6), "leader": -0.02, "follower": 15},
+    {"new": (-15, 6), "leader": 0.15, "follower": 15},
+    {"new": (-15, 6), "leader": 2, "follower": 15},
+    {"new": (-25, -10), "leader": 0.02, "follower": -12},
+    {"new": (-0.5, 15), "leader": -1, "follower": 14},
+    {"new": (-2, -2), "leader": -0.1, "follower": -0.1},
+    {"new": (1, 1), "leader": -0.05, "follower": 0.1},
+]
+
+
+@pytest.fixture
+def group(request):
+    """Provide Redis servers for replicas."""
+    with replica_group(getattr(request, "param", 3)) as started:
+        yield started
+        print(started.describe())  # noqa: T201 - pytest shows this only after a failure
+
+
+@pytest.mark.parametrize("group", [3, 1], ids=["three-servers", "one-server"], indirect=True)
+def test_ten_rolling_deploys_at_the_minute_lose_interrupt_and_double_no_run(group):
+    """The last replicas then run until any missed run would have been reported."""
+    group.start(CRONTAB)
+    for minute, deploy in enumerate(DEPLOYS, 1):
+        leader = group.leader()
+        (follower,) = set(group.running) - {leader}
+        steps = [(second, group.add) for second in deploy["new"]]
+        steps += [(deploy["leader"], leader.signal), (deploy["follower"], follower.signal)]
+        for second, step in sorted(steps, key=lambda step: step[0]):
+            group.sleep_until(minute, second)
+            step()
+        assert (leader.wait(), follower.wait()) == (0, 0)
+    last_minute = len(DEPLOYS) + 3
+    group.sleep_until(last_minute, 40)
+    expected = [f"12:{minute:02}:00Z" for minute in range(1, last_minute + 1)]
+    for file in ("quick", "began", "ended", "own", "checked"):
+        assert [tick[11:] for tick in group.lines(file)] == expected, file
+    assert group.lines("alerts") == []
+    assert group.leader().run("health").returncode == 0
+
+
+def test_runs_missed_while_all_replicas_are_stopped_are_reported_or_caught_up_within_four_minutes(group):
+    """A further deploy during the late run lets it finish."""
+    group.environment |= {"TZ": "Asia/Kolkata", "DATABASE_URL": "pg://shop"}
+    group.start(
+        "32 17 * * * LEADER_JOB=plain echo plain >> ran\n"
+        "32 17 * * * LEADER_JOB=owed LEADER_CATCH_UP=1h echo $LEADER_NODE >> ran; "
+        "until [ -e go ]; do sleep 0.1; done; sleep 2; echo $DATABASE_URL\n"
+    )
+    group.sleep_until(1, 50)
+    for replica in group.running:
+        replica.signal()
+    group.sleep_until(2, 5)
+    new = {replica.name: replica for replica in (group.add(), group.add())}
+    until(lambda: group.lines("ran") and "plain" in str(group.lines("alerts")), "both are handled", 240)
+    runner = new[group.lines("ran")[0]]
+    runner.signal()
+    until(lambda: "this node is paused" in runner.agent_log, "the replica has handed over")
+    (group.app / "go").touch()
+    assert runner.wait() == 0
+    assert "owed | leader: started" in runner.output
+    assert "owed | pg://shop\nowed | leader: done" in runner.output
+    group.sleep_until(7, 10)
+    assert group.lines("ran") == [runner.name]
