@@ -70,6 +70,7 @@ PROCESS = [
     "integration/test_agent_reload.py",
     "integration/test_run_log_follow.py",
     "e2e/test_container_cron.py",
+    "integration/test_run_log_small_disk.py",
     # The guards and the library.
     "e2e/test_is_leader_faults.py",
     "e2e/test_is_leader_shell.py",

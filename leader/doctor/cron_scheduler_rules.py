@@ -61,7 +61,7 @@ def check_entries(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary, remedy = "@reboot has no scheduled time", "run that command in the image's entrypoint"
             yield CrontabProblem(CRITICAL, "crontab-reboot", entry.number, summary, IMPACT, remedy)
         elif word and host.is_user(word) and not host.has_program(word, crontab.path(entry)):
-            summary = f"{word} is a user, but this crontab has no user column"
+            summary = f"{word} is a user and no program here, but this crontab has no user column"
             command = entry.line[entry.start + len(word) :].lstrip()
             edit = TextEdit(entry.start, len(entry.line) - len(command), "")
             yield CrontabProblem(CRITICAL, "crontab-user-extra", entry.number, summary, IMPACT, edits=(edit,))

@@ -6,7 +6,7 @@ import zlib
 from collections.abc import Mapping
 from pathlib import Path
 
-from leader.base.files import FileLock
+from leader.base.files import FileLock, check_directory_owner
 from leader.base.immutable import immutable
 from leader.base.paths import agent_runtime_directory, agent_socket
 from leader.cron.scheduler_file import is_private, scheduler_file
@@ -66,7 +66,7 @@ def lock_runtime_directory(paths: RuntimePaths) -> FileLock:
 
 
 def choose_state_directory(environ: Mapping[str, str], paths: RuntimePaths) -> Path:
-    """Return `LEADER_STATE_DIR`, which the agent checks. Without it, create a private directory.
+    """Create and return `LEADER_STATE_DIR`, or else a private directory.
 
     /tmp comes first, because the runtime directory is usually in memory, and is lost at a restart.
 
@@ -74,7 +74,7 @@ def choose_state_directory(environ: Mapping[str, str], paths: RuntimePaths) -> P
         ConfigurationError: no directory can be created.
     """
     if named := environ.get("LEADER_STATE_DIR"):
-        return Path(named)
+        return _make_named_state_directory(Path(named), paths)
     # The name is the same after a restart, and differs between two schedulers that share /tmp.
     in_tmp = TEMPORARY_DIRECTORY / f"leader-{os.geteuid()}-{zlib.crc32(bytes(paths.socket)):08x}"
     with contextlib.suppress(ConfigurationError):
@@ -82,15 +82,30 @@ def choose_state_directory(environ: Mapping[str, str], paths: RuntimePaths) -> P
     return _make_private_directory(Path(f"{paths.directory}-state"), STATE_MODE, "LEADER_STATE_DIR")
 
 
+def _make_named_state_directory(path: Path, paths: RuntimePaths) -> Path:
+    _make_writable_directory(path, STATE_MODE, "LEADER_STATE_DIR")
+    check_directory_owner(path)  # as for any agent, a volume may belong to root and a trusted group
+    if paths.directory.resolve() == path.resolve():
+        raise _directory_error(f"{path} is also the runtime directory", "LEADER_STATE_DIR")
+    return path
+
+
 def _make_private_directory(path: Path, mode: int, variable: str) -> Path:
-    remedy = f"set {variable} to a new path in a writable directory, such as /dev/shm"
+    _make_writable_directory(path, mode, variable)
+    if path.lstat().st_uid not in (0, os.geteuid()) or not is_private(path.stat()):
+        raise _directory_error(f"another user owns {path} or can write to it", variable)
+    return path
+
+
+def _make_writable_directory(path: Path, mode: int, variable: str) -> None:
     try:
         path.mkdir(mode, parents=True, exist_ok=True)
-        is_own = path.lstat().st_uid in (0, os.geteuid()) and is_private(path.stat())
     except OSError as error:
-        raise ConfigurationError(f"{path} cannot be created ({error.strerror}): {remedy}") from None
-    if not is_own:
-        raise ConfigurationError(f"another user owns {path} or can write to it: {remedy}")
+        raise _directory_error(f"{path} cannot be created ({error.strerror})", variable) from None
     if not os.access(path, os.W_OK | os.X_OK):
-        raise ConfigurationError(f"{path} is read-only: {remedy}")
-    return path
+        raise _directory_error(f"user {os.geteuid()} cannot write to {path}", variable)
+
+
+def _directory_error(problem: str, variable: str) -> ConfigurationError:
+    remedy = f"set {variable} to a new path inside a writable directory, such as /dev/shm"
+    return ConfigurationError(f"{problem}: {remedy}")

@@ -1,0 +1,168 @@
+"""The timetable of `leader cron` drives whole agents, guards and launchers through random faults.
+
+The scheduler's own process is modelled, and the agents scan the same lines from /etc/cron.d.
+`unit/cron/test_scheduler_file.py` shows that a scan of the real copy gives the scheduler's lines.
+"""
+
+from collections import Counter
+from functools import partial
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from leader.base import clock
+from leader.base.durations import MINUTE_MS
+from leader.cli import scan
+from leader.cron.time_zones import machine_zone
+from leader.jobs.scheduler_call import DUE_VARIABLE
+from leader.model.node_cron import NodeCronStatus
+from leader.scheduler.timetable import Timetable
+from tests.support.scheduler import parse_lines
+from tests.virtual.harness import shell
+from tests.virtual.harness.cron import Cron
+from tests.virtual.harness.process import current_process, sleep
+
+FIRST_MINUTE, MINUTES = 120, 14
+"""The jobs are due from 02:00 UTC, one in each minute."""
+ZONES = {
+    "UTC": 0,
+    "Asia/Kathmandu": 345,
+    "America/St_Johns": -210,
+    "Australia/Lord_Howe": 660,
+    # Summer time has begun or ended at 22:58 UTC, so the runs have just become surely due again.
+    "<+01>-1<+02>,J13/23:58,J200": 120,
+    "<+01>-1<+02>,J200,J14/0:58": 60,
+}
+"""The UTC offset of each zone during the test, in minutes."""
+
+
+class TimetableCron(Cron):
+    """Calls the lines as `leader cron` does."""
+
+    def __init__(self, machine, text: str, zone: str) -> None:
+        super().__init__(machine)
+        self._lines, self.time_zone = parse_lines(text), zone
+
+    def _run(self) -> None:
+        environment = self._machine.environment
+        timetable = Timetable(self._lines, lambda _: machine_zone(Path("/"), self.time_zone), clock.wall_ms())
+        while True:
+            sleep(min(1000, MINUTE_MS - clock.wall_ms() % MINUTE_MS) / 1000)
+            progress = timetable.advance(clock.wall_ms())
+            while timetable.pending:
+                line, due_ms = timetable.pending.popleft()
+                guard = partial(shell.run, ["leader-once", "-c", line.command])
+                current_process().spawn(guard, environment | {DUE_VARIABLE: str(due_ms)})
+            if progress.is_new_minute and Path(f"{self._machine.socket}.catch-up").exists():
+                current_process().spawn(partial(shell.run, ["leader", "job", "catch-up"]), environment)
+
+
+class Replicas:
+    """Two replicas on one host, and their faults. Every second job has `LEADER_CATCH_UP`."""
+
+    def __init__(self, cluster, zone: str, random: Random) -> None:
+        self._cluster, self._zone, self._random = cluster, zone, random
+        self.due_ms = {f"job{n:02}": cluster.wall_ns_at(f"02:{n}") // 10**6 for n in range(MINUTES)}
+        self._count = self._clock_offset_s = 0
+        self.clock_steps = NodeCronStatus()
+        lines = []
+        for number, job in enumerate(self.due_ms):
+            hour, minute = divmod((FIRST_MINUTE + number + ZONES[zone]) % 1440, 60)
+            catch_up = "LEADER_CATCH_UP=1h" * (number % 2)
+            lines.append(f"{minute} {hour} * * * {{user}} LEADER_JOB={job} {catch_up} {job}\n")
+        self._text = "".join(lines).format(user="")
+        cluster.start("SHELL=/usr/bin/leader-once\n" + "".join(lines).format(user="root"), [], launcher=True)
+        self.start()
+
+    def start(self) -> None:
+        for _ in range(2):
+            self._count += 1
+            machine = self._cluster.install_machine(f"replica{self._count}")
+            machine.cron.stop()
+            machine.step_clock(self._clock_offset_s)
+            machine.cron = TimetableCron(machine, self._text, self._zone)
+            machine.cron.start()
+            machine.start_agent()
+
+    def stop(self) -> None:
+        for machine in list(self._cluster.machines):
+            machine.cron.stop()
+            machine.shut_down()
+            self._cluster.machines.remove(machine)
+
+    def replace_all(self) -> None:
+        self.stop()
+        self._cluster.wait(seconds=self._random.uniform(5, 130))
+        self.start()
+
+    def freeze(self) -> None:
+        """Freeze one or both replicas, or only their schedulers."""
+        machines = self._random.sample(self._cluster.machines, self._random.randint(1, 2))
+        processes = [
+            p for p in self._cluster.loop.processes.values() if p.machine in machines and p.is_running
+        ]
+        if self._random.random() < 0.3:
+            processes = [machine.cron.process for machine in machines]
+        for process in processes:
+            process.freeze()
+        self._cluster.wait(seconds=self._random.choice([8, 25, 70, 130]))
+        for process in processes:
+            process.resume()
+
+    def step_clocks(self) -> None:
+        """Step the host's clock, as NTP would."""
+        seconds = self._random.choice([-100, -20, -12, 12, 20, 20, 100])
+        from_ms = self._cluster.wall_ms() + self._clock_offset_s * 1000
+        self.clock_steps = self.clock_steps.with_clock_step(from_ms, from_ms + seconds * 1000)
+        self._clock_offset_s += seconds
+        for machine in self._cluster.machines:
+            machine.step_clock(seconds)
+
+    def outcome(self, job: str) -> str:
+        """Judge a run only by its starts and by the notifications."""
+        due_ms, starts = self.due_ms[job], self._cluster.job(job).starts
+        assert [start.tick_ms for start in starts] in ([], [due_ms]), f"{job} started at {starts}"
+        if starts:
+            return "started"
+        if any(job in notification.jobs for notification in self._cluster.alerts.received):
+            return "reported"
+        # The manual's definition of "surely due" leaves out the time around steps of 45 s or more.
+        return "lost" if self.clock_steps.periods_without_clock_step(due_ms - 1, due_ms) else "not surely due"
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(len(ZONES)), *(pytest.param(n, marks=pytest.mark.slow) for n in range(len(ZONES), 60))]
+)
+def test_every_surely_due_run_is_called_caught_up_or_reported(cluster, seed, figures):
+    """None starts twice or at another time. The faults are aimed at the minute."""
+    random = Random(seed)
+    replicas = Replicas(cluster, list(ZONES)[seed % len(ZONES)], random)
+    cluster.wait_until("01:59:30")
+    while cluster.time < f"02:{MINUTES - 2}":
+        second = random.choice([-20, -5, -0.1, 0.01, 0.5, 20])
+        cluster.wait(seconds=(second - cluster.wall_ms() / 1000) % 60)
+        random.choice([replicas.freeze, replicas.freeze, replicas.replace_all, replicas.step_clocks])()
+        cluster.wait(seconds=random.uniform(5, 120))
+    cluster.wait_until(f"02:{MINUTES + 3}:30")
+    for _ in range(12):
+        cluster.wait(minutes=1)
+        outcomes = {job: replicas.outcome(job) for job in replicas.due_ms}
+        if "lost" not in outcomes.values():
+            break
+    figures(str(Counter(outcomes.values())))
+    assert [job for job, outcome in outcomes.items() if outcome == "lost"] == []
+
+
+@pytest.mark.parametrize(("back_at", "scan_s"), [("02:01:01", 0), ("02:01:59", 0), ("02:01:05", 50)])
+def test_runs_missed_without_replicas_are_handled_within_four_minutes(cluster, monkeypatch, back_at, scan_s):
+    """One is reported, and one is caught up. With a small share of a CPU, the first scan is slow."""
+    replicas = Replicas(cluster, "Asia/Kathmandu", Random(0))
+    cluster.wait_until("01:59:55")
+    replicas.stop()
+    cluster.wait_until(back_at)
+    quick_scan = scan.scan
+    monkeypatch.setattr(scan, "scan", lambda *arguments: sleep(scan_s) or quick_scan(*arguments))
+    replicas.start()
+    cluster.wait(minutes=4)
+    assert (replicas.outcome("job00"), replicas.outcome("job01")) == ("reported", "started")
