@@ -1,8 +1,8 @@
-# Five Redis servers and three nodes, for a trial on one machine. In production, each server needs its own machine.
+# Five Redis servers and three nodes with one crontab, for a trial on one machine.
+# In production, each server needs its own machine.
 #   docker compose -f packaging/container/compose.yaml up --build --detach
-#   docker compose -f packaging/container/compose.yaml exec a leader status
-# A node's crontab on the host asks its own agent:
-#   * * * * *  docker compose -f …/compose.yaml exec -T a leader is-leader && job
+#   docker compose -f packaging/container/compose.yaml exec a leader jobs
+#   docker compose -f packaging/container/compose.yaml logs --follow a b c
 name: leader
 
 x-node: &node
@@ -10,19 +10,23 @@ x-node: &node
     context: ../..
     dockerfile: packaging/container/Dockerfile
   image: leader
+  command: [cron, /app/crontab]
+  # An application would copy its crontab into its own image.
+  volumes: ["./crontab:/app/crontab:ro,z"]
   # Also restarts after a reboot, when the agent has exited cleanly.
   restart: unless-stopped
   init: true
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Must exceed the time that jobs and hooks need to finish during a hand-over.
+  # Must exceed the longest job, which is otherwise killed.
   stop_grace_period: 60s
 
 x-environment: &environment
   LEADER_CLUSTER: demo
   LEADER_QUORUM: redis://redis-1 redis://redis-2 redis://redis-3 redis://redis-4 redis://redis-5
   LEADER_LEASE: 10s
+  GREETING: hello
 
 x-instance: &instance
   image: redis:7-alpine
@@ -41,20 +45,9 @@ services:
   a:
     <<: *node
     environment: {<<: *environment, LEADER_NODE: a}
-    volumes: ["a-run:/run/leader", "a-state:/var/lib/leader"]
   b:
     <<: *node
     environment: {<<: *environment, LEADER_NODE: b}
-    volumes: ["b-run:/run/leader", "b-state:/var/lib/leader"]
   c:
     <<: *node
     environment: {<<: *environment, LEADER_NODE: c}
-    volumes: ["c-run:/run/leader", "c-state:/var/lib/leader"]
-
-volumes:
-  a-run:
-  a-state:
-  b-run:
-  b-state:
-  c-run:
-  c-state:

@@ -34,6 +34,15 @@ def debian13_root() -> Path:
     return root
 
 
+@pytest.fixture(scope="session")
+def podman_root() -> Path:
+    """Return the root directory with Podman, which tests must not modify."""
+    root = Path(os.environ.get("LEADER_TEST_PODMAN_DIR") or PROJECT / "build/podman")
+    if not (root / "usr/bin/podman").exists():
+        skip_for(".ci/podman")
+    return root
+
+
 @pytest.fixture(scope="module")
 def node(deb: Path) -> Iterator[Machine]:
     """Boot a machine with the package installed, shared by the module's tests."""

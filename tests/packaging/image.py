@@ -1,6 +1,6 @@
 """Builds the container image with Podman, on a machine that has no network.
 
-Local stand-ins replace the two base images: Debian 13 with Python, and the host's Redis server.
+Local stand-ins replace the base images: Debian 13 with and without Python, and the host's Redis server.
 """
 
 import re
@@ -22,8 +22,8 @@ from tests.support.node import PROJECT
 DOCKERFILE = "packaging/container/Dockerfile"
 COMPOSE_FILE = "packaging/container/compose.yaml"
 COMPOSE = f"podman-compose --file {SHARED}/project/{COMPOSE_FILE}"
-PYTHON_ARCHIVE = "/srv/python.tar"
-"""The files of the Python base image, from `.ci/podman`."""
+PYTHON_ARCHIVE, DEBIAN_ARCHIVE = "/srv/python.tar", "/srv/debian.tar"
+"""The files of the base images, from `.ci/podman`."""
 
 PREPARE_MACHINE = """
 set -e
@@ -94,10 +94,21 @@ def replace_namespace_root(booted: Machine) -> None:
 def build_image(booted: Machine) -> None:
     """Build the image from the working tree, as the compose file specifies."""
     (python_image,) = set(re.findall(r"^FROM (\S+)", (PROJECT / DOCKERFILE).read_text(), re.MULTILINE))
-    path = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-    booted.do(f"podman import --change 'ENV PATH={path}' {PYTHON_ARCHIVE} {python_image}", within_s=120)
-
+    import_base_image(booted, PYTHON_ARCHIVE, python_image)
     copy_working_tree(booted.shared / "project")
+    # All nodes use the same image.
+    options = prepare_offline_build(booted, python_image)
+    booted.do(f"{COMPOSE} --podman-build-args='{options}' build a", within_s=400)
+
+
+def import_base_image(booted: Machine, archive: str, name: str) -> None:
+    """Give a stand-in the name of an official image."""
+    path = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    booted.do(f"podman import --change 'ENV PATH={path}' {archive} {name}", within_s=120)
+
+
+def prepare_offline_build(booted: Machine, python_image: str) -> str:
+    """Download the wheels, and return the options with which pip and apt work in a build."""
     download_wheels(booted.shared / "wheels", python_version(booted, python_image))
     (booted.shared / "pip.conf").write_text(PIP_CONF)
     options = [
@@ -105,9 +116,9 @@ def build_image(booted: Machine) -> None:
         "--format=docker",  # Podman's default format drops HEALTHCHECK
         f"--volume={SHARED}/wheels:/wheels:ro",
         f"--volume={SHARED}/pip.conf:/etc/pip.conf:ro",
+        "--volume=/srv/packages:/srv/packages:ro",
     ]
-    # All nodes use the same image.
-    booted.do(f"{COMPOSE} --podman-build-args='{' '.join(options)}' build a", within_s=400)
+    return " ".join(options)
 
 
 def copy_working_tree(target: Path) -> None:

@@ -5,7 +5,7 @@ from tests.packaging.image import compose_services
 
 
 def test_compose_file_restricts_the_nodes() -> None:
-    """It has five Redis servers, and three nodes that may write only to their volumes."""
+    """It has five Redis servers, and three nodes that may write only to the image's volumes."""
     services = compose_services()
     assert sorted(services) == [*NODES, *SERVERS]
     for name in NODES:

@@ -3,7 +3,6 @@
 Not tested: Docker itself, and the official base images.
 """
 
-import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,9 +11,7 @@ import pytest
 
 from tests.packaging.compose import ELECTION_TIMEOUT_S, NODES, POLL_S, SERVERS, ComposeCluster, Leadership
 from tests.packaging.image import build_image, import_redis_image, podman_machine
-from tests.support.node import PROJECT
 from tests.support.polling import always, until
-from tests.support.requirements import skip_for
 
 pytestmark = [
     pytest.mark.slow,
@@ -29,12 +26,9 @@ CRITICAL = 2
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[ComposeCluster]:
+def cluster(podman_root: Path) -> Iterator[ComposeCluster]:
     """Build the image and start all services, shared by the module's tests."""
-    root = Path(os.environ.get("LEADER_TEST_PODMAN_DIR") or PROJECT / "build/podman")
-    if not (root / "usr/bin/podman").exists():
-        skip_for(".ci/podman")
-    with podman_machine(root) as booted:
+    with podman_machine(podman_root) as booted:
         build_image(booted)
         import_redis_image(booted)
         started = ComposeCluster(booted)
@@ -69,6 +63,15 @@ def test_exactly_one_node_leads(cluster: ComposeCluster, initial: Leadership) ->
     assert codes == {node: 0 if node == initial.node else 1 for node in NODES}
 
 
+def test_crontab_runs_on_the_leader_with_the_containers_variables(
+    cluster: ComposeCluster, initial: Leadership
+) -> None:
+    """Its output is in the container's log."""
+    until(
+        lambda: f"hello | hello from {initial.node}" in cluster.logs(), "the job has run", 90, poll_s=POLL_S
+    )
+
+
 def test_once_runs_job_only_on_leader(cluster: ComposeCluster, initial: Leadership) -> None:
     """All nodes call it at the same time, as cron would."""
     with ThreadPoolExecutor(len(NODES)) as pool:
@@ -81,7 +84,8 @@ def test_once_runs_job_only_on_leader(cluster: ComposeCluster, initial: Leadersh
 def test_health_check_fails_while_agent_is_frozen(cluster: ComposeCluster, initial: Leadership) -> None:
     """The container still runs, so only the health check can reveal the fault."""
     follower = next(node for node in NODES if node != initial.node)
-    agent_pid = cluster.machine.do(f"pgrep --parent {cluster.state(follower)['Pid']}")
+    scheduler_pid = cluster.machine.do(f"pgrep --parent {cluster.state(follower)['Pid']}")
+    agent_pid = cluster.machine.do(f"pgrep --oldest --parent {scheduler_pid}")
     cluster.machine.do(f"kill -STOP {agent_pid}")
     try:
         assert not cluster.passes_health_check(follower)
@@ -91,13 +95,13 @@ def test_health_check_fails_while_agent_is_frozen(cluster: ComposeCluster, initi
 
 
 def test_stopping_leader_hands_over(cluster: ComposeCluster, initial: Leadership) -> None:
-    """The agent receives the stop signal and releases its lease, so the successor need not wait."""
+    """The node pauses and releases its lease, so the successor need not wait."""
     cluster.compose("stop", initial.node)
     assert cluster.state(initial.node)["ExitCode"] == 0
     successor = cluster.wait_for_leader()
     assert successor.node != initial.node
     assert successor.term > initial.term
-    assert cluster.wait_for_end_cause(successor.node, initial.term) == "released"
+    assert cluster.wait_for_end_cause(successor.node, initial.term) == "paused"
 
 
 def test_killing_leader_fails_over_with_higher_term(cluster: ComposeCluster, initial: Leadership) -> None:
