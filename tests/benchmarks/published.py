@@ -109,6 +109,19 @@ OTHERS = (
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
     ),
     PublishedRow(
+        "The same for 200 lines under `leader cron`, in two replicas",
+        "container-cron",
+        "200 lines due together",
+        ("not started once", "latest start"),
+    ),
+    PublishedRow(
+        "Peak memory of `leader cron` then, beside its agent",
+        "container-cron",
+        "the scheduler",
+        ("RSS", "ratio"),
+    ),
+    PublishedRow("Memory of each of its running calls", "container-cron", "a running call", ("PSS",)),
+    PublishedRow(
         "Latest end of a job that ignores SIGTERM, relative to the lease deadline",
         "deadline",
         "a stubborn job is gone after the deadline",
