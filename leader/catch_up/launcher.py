@@ -19,11 +19,11 @@ from leader.base import clock
 from leader.base.durations import SECOND_NS
 from leader.catch_up.selection import line_to_start
 from leader.catch_up.stamps import is_stamped, launcher_lock, take_stamp
+from leader.cron.container.scheduler_file import SchedulerCrontab, find_scheduler_crontab
 from leader.cron.daemon import cron_time_zone
 from leader.cron.execution.late_run import is_started_by_cron, run_late_line
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root, has_own_launcher, read_guarded_lines
 from leader.cron.ownership import crontab_user
-from leader.cron.scheduler_file import SchedulerCrontab, find_scheduler_crontab
 from leader.cron.time_zones import machine_zone
 from leader.errors import LeaderError, Refused
 from leader.jobs.claimed_run import UNDECIDED

@@ -19,8 +19,8 @@ from pathlib import Path
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.files import sync_directory
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.job_lines import cron_root
-from leader.cron.scheduler_file import SchedulerCrontab
 
 ROOT_DIRECTORY = "var/lib/leader-catch-up"
 USER_DIRECTORY = ".local/state/leader-catch-up"

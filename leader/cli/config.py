@@ -22,7 +22,7 @@ from leader.config.keys import SECTIONS, VARIABLES
 from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
-from leader.cron.scheduler_file import has_scheduler_file
+from leader.cron.container.scheduler_file import has_scheduler_file
 from leader.doctor import DoctorFinding
 from leader.doctor.configuration import check_health_check, check_values
 from leader.election.configuration import compatibility_key

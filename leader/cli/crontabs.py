@@ -23,13 +23,13 @@ from leader.cli.host_facts import listener_credentials
 from leader.config.load import load_for_crontab_check
 from leader.config.model import Config, CrontabCheckConfig
 from leader.cron.clock_change import skipped_minutes
+from leader.cron.container.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab
 from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
 from leader.cron.guarded_lines import LeaderCommandArguments
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.job_lines import cron_root
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
-from leader.cron.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.configuration import skipped_configuration_note
 from leader.errors import ConfigurationError, UsageError

@@ -33,8 +33,8 @@ from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
+from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.job_lines import cron_root
-from leader.cron.scheduler_file import find_scheduler_crontab
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import CONFIGURATION_SKIPPED, check_values
 from leader.doctor.inventory import check_command_differences, check_inventories

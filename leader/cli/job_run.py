@@ -9,6 +9,11 @@ from leader.base.sanitize import name_argument
 from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import LeadershipStatus
 from leader.cli.output import print_note
+from leader.cron.container.scheduler_file import (
+    explain_ignored_scheduler,
+    find_scheduler_crontab,
+    has_scheduler_file,
+)
 from leader.cron.execution.manual_run import run_line
 from leader.cron.execution.ssh_run import (
     SSH_FAILED,
@@ -17,7 +22,6 @@ from leader.cron.execution.ssh_run import (
     run_over_ssh,
 )
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
-from leader.cron.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab, has_scheduler_file
 from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
@@ -47,8 +51,8 @@ def run_job(
     command = _command(name, election, location)
     if not force:
         leadership = agent.leadership(job.election)
-        is_replica = has_scheduler_file(agent.socket_path)
-        if is_replica and leadership.holder and not (leadership.leader or ssh):
+        is_follower = leadership.holder and not leadership.leader
+        if is_follower and not ssh and has_scheduler_file(agent.socket_path):
             raise Refused(f"the replica {leadership.holder} leads, so run this there: {shlex.join(command)}")
         if refusal := _cluster_refusal(report, leadership, command, has_ssh=bool(ssh)):
             raise Refused(refusal)

@@ -20,7 +20,7 @@ from leader.jobs.start import open_standard_streams
 
 QUICK = {
     "agent": "leader.cli.agent",
-    "cron": "leader.cli.cron",
+    "cron": "leader.cli.cron.command",
     "job": "leader.cli.job_log.runs",
     **dict.fromkeys(("status", "jobs", "history", "health"), "leader.cli.status"),
 }

@@ -19,11 +19,11 @@ from functools import cache
 from pathlib import Path
 
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
+from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.daemon import cron_time_zone, has_unknown_scheduler
 from leader.cron.dialects import OTHER, SYSTEMD
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.scanner import CrontabScanner
-from leader.cron.scheduler_file import find_scheduler_crontab
 from leader.cron.time_zones import machine_zone, zone_variable
 from leader.doctor.crontab import critical_problems
 from leader.inventory.version_reader import read_versions, scanned_versions

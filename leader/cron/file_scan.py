@@ -13,6 +13,7 @@ from leader.cron.acceptance import (
     malformed_lines,
     without_malformed,
 )
+from leader.cron.container.scheduler_file import scheduler_file
 from leader.cron.crontab_file import (
     CrontabFile,
     CrontabTooLargeError,
@@ -22,7 +23,6 @@ from leader.cron.crontab_file import (
 )
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.cron.scheduler_file import scheduler_file
 from leader.model.inventory import (
     MAX_ISSUES,
     SHELL_OVERRIDDEN,

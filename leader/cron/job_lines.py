@@ -18,12 +18,16 @@ from leader.base.sanitize import printable
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
 from leader.cron.command_labels import JobLabels, job_labels, may_be_unnamed
+from leader.cron.container.scheduler_file import (
+    SchedulerCrontab,
+    explain_ignored_scheduler,
+    find_scheduler_crontab,
+)
 from leader.cron.crontab_file import load_crontab, read_crontab
 from leader.cron.dialects import CronDialect
 from leader.cron.host import local_host
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, schedule_text
 from leader.cron.parser import CronHostEnvironment, CrontabLine, ParsedCrontab
-from leader.cron.scheduler_file import SchedulerCrontab, explain_ignored_scheduler, find_scheduler_crontab
 from leader.cron.syntax import CronEntry
 from leader.errors import Refused
 from leader.model.inventory import GuardedCrontabLine

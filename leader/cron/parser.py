@@ -12,6 +12,7 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.dialects import LEADER_CRON, CronDialect
 from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
@@ -25,7 +26,6 @@ from leader.cron.guarded_lines import (
     parse_script,
 )
 from leader.cron.ownership import SYSTEM, CrontabOwner, crontab_owner
-from leader.cron.scheduler_file import SchedulerCrontab
 from leader.cron.syntax import (
     ONCE_SHELL,
     CronEntry,

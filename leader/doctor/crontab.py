@@ -19,7 +19,6 @@ from leader.doctor import (
     cron_process_rules,
     cron_result_rules,
     cron_retry_rules,
-    cron_scheduler_rules,
     cron_shell_rules,
     cron_timing_rules,
     cron_variable_rules,
@@ -71,7 +70,7 @@ def check_crontab(
     """Run all rules on a crontab. Election names are not checked if `elections` is empty."""
     load = load_crontab if host.owner_of(file.name) else load_draft
     crontab = load(file.name, file.text, host, elections, file.status)
-    return _to_findings(crontab, _problems(crontab, file.content))
+    return to_findings(crontab, find_problems(crontab, file.content))
 
 
 def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tuple[int, str]]:
@@ -80,7 +79,7 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     The result contains no command text, so it is safe to share with other nodes. `content` is the raw file.
     """
     problems = (
-        _problems(crontab, content, skipped=ADVISORY_RULES)
+        find_problems(crontab, content, skipped=ADVISORY_RULES)
         if crontab.uses_leader and not is_backup(crontab.name, crontab.host.cron)
         else []
     )
@@ -89,25 +88,7 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     )
 
 
-def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
-    """Return the findings that keep `leader cron` from starting, at most one for each line."""
-    rules = cron_scheduler_rules
-    # A problem of the file or of a variable would be reported again for each line that it affects.
-    problems = list(rules.check_content(crontab)) or list(rules.check_settings(crontab))
-    if not problems:
-        problems += rules.check_entries(crontab)
-        problems += (
-            problem
-            for problem in _problems(crontab, skipped=ADVISORY_RULES)
-            if problem.severity is FindingSeverity.CRITICAL or problem.code == "crontab-setting-unknown"
-        )
-        problems += rules.check_other_dialects(crontab)
-        problems += rules.check_monitoring(crontab)
-    first_by_line = {problem.number: problem for problem in reversed(problems)}
-    return _to_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
-
-
-def _problems(
+def find_problems(
     crontab: ParsedCrontab, content: bytes = b"", skipped: Collection[object] = ()
 ) -> list[CrontabProblem]:
     """Run the lint rules on a crontab, and return each kind of problem at most once per line.
@@ -130,7 +111,8 @@ def _problems(
     return list(unique.values())
 
 
-def _to_findings(crontab: ParsedCrontab, problems: list[CrontabProblem]) -> list[DoctorFinding]:
+def to_findings(crontab: ParsedCrontab, problems: list[CrontabProblem]) -> list[DoctorFinding]:
+    """Convert a crontab's problems to findings, each with its location and corrected line."""
     edits: dict[int, list[TextEdit]] = {}
     for problem in problems:
         edits.setdefault(problem.number, []).extend(problem.edits)

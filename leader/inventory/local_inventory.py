@@ -14,8 +14,8 @@ from leader.base.logs import log
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config, JobsConfig
+from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.daemon import CronDaemonMonitor
-from leader.cron.scheduler_file import find_scheduler_crontab
 from leader.election.store import boot_id
 from leader.errors import ConfigurationError
 from leader.inventory.cron_table_file import open_cron_table_file

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
-from leader.cron.scheduler_file import has_scheduler_file
+from leader.cron.container.scheduler_file import has_scheduler_file
 from leader.inventory.crontab_versions import CrontabVersions
 from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
 from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings

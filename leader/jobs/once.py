@@ -17,6 +17,7 @@ from leader.api.claims import (
     claim_tick,
     is_claim_granted,
 )
+from leader.api.scheduler_call import SchedulerCall
 from leader.base.clock import now_ns, utc_iso
 from leader.base.durations import format_duration
 from leader.base.paths import client_socket
@@ -35,7 +36,6 @@ from leader.jobs.options import (
     parse_job_arguments,
     retry_delays_ms,
 )
-from leader.jobs.scheduler_call import SchedulerCall
 from leader.jobs.start import (
     NOT_FOUND,
     callers_shell,

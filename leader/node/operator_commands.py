@@ -31,7 +31,7 @@ from leader.membership.registry import NodeRegistry
 from leader.model.handover import HandoverBlackoutWindow
 from leader.model.services import ServiceReport
 from leader.node.candidate_recorder import CandidateRecorder
-from leader.node.pause import NodePause, PauseStore
+from leader.node.pause import NodePause, PauseBeforeExit, PauseStore
 from leader.node.running_work import RunningJobsSummary, running_work
 from leader.node.step_down import PendingStepDown, StepDownRequest
 from leader.server.peers import PeerCredentials
@@ -337,7 +337,7 @@ class OperatorCommandHandler:
         Raises:
             Refused: the agent is shutting down.
         """
-        pause = NodePause(reason, _describe_peer(peer), clock.wall_ms(), None)
+        pause = PauseBeforeExit(reason, _describe_peer(peer), clock.wall_ms(), None)
         async with self._pause_lock:
             self.is_exiting = True
             result = self._apply_pause(pause, peer)

@@ -155,7 +155,7 @@ class NodeRegistryEntryBuilder:
                 is_config_refused=self.features.is_config_refused,
                 hosts_server=self.features.hosts_server,
                 is_sync_failing=is_sync_failing,
-                is_paused_indefinitely=pause is not None and pause.until_ms is None,
+                is_paused_indefinitely=pause is not None and pause.is_indefinite,
             ),
         )
 

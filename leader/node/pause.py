@@ -36,6 +36,11 @@ class NodePause:
         return self.remaining_ms == 0
 
     @property
+    def is_indefinite(self) -> bool:
+        """Whether only an operator can end the pause, so that it may have been forgotten."""
+        return self.until_ms is None
+
+    @property
     def description(self) -> str:
         """The pause as text for messages: `by USER until TIME: REASON`."""
         until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
@@ -44,6 +49,15 @@ class NodePause:
     def view(self) -> NodePauseView:
         """Return the reason, requester, start and remaining time of this node's pause, for status output."""
         return NodePauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.remaining_ms)
+
+
+class PauseBeforeExit(NodePause):
+    """The pause of a replica that is stopping."""
+
+    @property
+    def is_indefinite(self) -> bool:
+        """False: it ends with the replica's last job, however long that takes."""
+        return False
 
 
 class PauseStore:

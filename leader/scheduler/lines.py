@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.daemon import process_start_time
 from leader.cron.draft import read_draft
 from leader.cron.execution.job_context import own_umask
@@ -14,7 +15,6 @@ from leader.cron.guarded_lines import GUARDS
 from leader.cron.inventory_lines import inventory_lines
 from leader.cron.job_lines import LocalJobCrontabLine
 from leader.cron.parser import ParsedCrontab
-from leader.cron.scheduler_file import SchedulerCrontab
 from leader.cron.syntax import ONCE_SHELL
 from leader.errors import ConfigurationError
 from leader.jobs.crontab_shell import FROM_CRONTAB, current_user

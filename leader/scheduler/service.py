@@ -8,17 +8,21 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from leader.api.scheduler_call import DUE_VARIABLE
 from leader.base import clock
 from leader.base.durations import MINUTE_MS, SECOND_MS, SECOND_NS
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
-from leader.cron.execution.container_log import SCHEDULER_NAME, ContainerLog
-from leader.cron.execution.logged_calls import CallMonitor, LoggedCall, describe_exit, shell_exit_code
-from leader.cron.execution.scheduler_context import scheduler_job_context
-from leader.cron.scheduler_file import SchedulerCrontab, has_scheduler_file, publish_scheduler_crontab
+from leader.cron.container.container_log import SCHEDULER_NAME, ContainerLog
+from leader.cron.container.logged_calls import CallMonitor, LoggedCall, describe_exit, shell_exit_code
+from leader.cron.container.scheduler_context import scheduler_job_context
+from leader.cron.container.scheduler_file import (
+    SchedulerCrontab,
+    has_scheduler_file,
+    publish_scheduler_crontab,
+)
 from leader.cron.time_zones import machine_zone
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
-from leader.jobs.scheduler_call import DUE_VARIABLE
 from leader.jobs.signal_pipe import SignalPipe
 from leader.model.gap import MAX_CALL_DELAY_MS
 from leader.model.schedule import TimeZone

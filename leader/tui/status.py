@@ -235,18 +235,16 @@ def node_table(view: ClusterStatusView) -> TableData:
 
 def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
     """Return the most significant reason why a node cannot lead, or READY."""
-    # Everything else that a silent node has published may be out of date.
-    if node.seen_ms_ago >= lease_ms:
-        return NodeEligibilityState.SILENT
-    if node.reason.startswith(REJECTED_REASON):
+    if node.reason.startswith(REJECTED_REASON) and node.seen_ms_ago < lease_ms:
         return NodeEligibilityState.REJECTED
-    if node.paused:
+    # A replica that is killed during its stop leaves a pause behind, which nobody can end.
+    if node.paused and (node.seen_ms_ago < lease_ms or not node.sees_majority):
         return NodeEligibilityState.PAUSED
     if not node.fit:
         return NodeEligibilityState.UNFIT
     if not node.sees_majority:
         return NodeEligibilityState.CUT_OFF
-    return NodeEligibilityState.READY
+    return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
 
 
 def state_cell(node: NodeView, lease_ms: int) -> StyledText:

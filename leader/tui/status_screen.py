@@ -147,7 +147,8 @@ def _describe_node(view: ClusterStatusView, node: NodeView) -> str:
     if node.name == view.node and view.pause:
         return describe_pause(view.node, view.pause)
     name, state = _name(view, node.name), node_state(node, view.lease_ms)
-    if state is NodeEligibilityState.SILENT:
+    # Everything else that a silent node has published may be out of date.
+    if node.seen_ms_ago >= view.lease_ms:
         return f"{name} is silent: last seen {format_age(node.seen_ms_ago)}"
     if state is NodeEligibilityState.READY:
         return node.reason  # a fault of its cron, which names the node

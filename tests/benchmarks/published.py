@@ -109,7 +109,7 @@ OTHERS = (
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
     ),
     PublishedRow(
-        "The same for 200 lines under `leader cron`, in two replicas",
+        "The same for 200 lines under `leader cron` in two replicas, and the latest start",
         "container-cron",
         "200 lines due together",
         ("not started once", "latest start"),

@@ -80,6 +80,15 @@ def test_scheduled_and_manual_runs_get_the_schedulers_conditions_without_its_sec
     assert scheduled["FILES"] == "500"
 
 
+def test_minute_that_is_noticed_late_is_skipped_and_logged(group):
+    """The next one runs."""
+    replica = group.start("* * * * * echo $LEADER_TICK >> ran\n", 1)
+    group.set_time(1, 11)
+    until(lambda: "leader cron | skipped" in replica.output, "the minute is skipped")
+    group.set_time(2)
+    assert [tick[11:] for tick in until(lambda: group.lines("ran"), "a run has started")] == ["12:02:00Z"]
+
+
 def test_commands_give_advice_for_a_container(group):
     """Neither SSH nor a configuration file exists there."""
     leader = group.start(f"{NEVER} LEADER_JOB=rare true\n")

@@ -1,7 +1,12 @@
 """Deploys replace the replicas of `leader cron`, in real time."""
 
+import time
+from datetime import datetime
+from zoneinfo import ZoneInfo
+
 import pytest
 
+from leader.base.clock import wall_ms
 from tests.support.polling import until
 from tests.support.replicas import replica_group
 
@@ -63,17 +68,23 @@ def test_ten_rolling_deploys_at_the_minute_lose_interrupt_and_double_no_run(grou
 
 
 def test_runs_missed_while_all_replicas_are_stopped_are_reported_or_caught_up_within_four_minutes(group):
-    """A further deploy during the late run lets it finish."""
+    """A further deploy during the late run lets it finish. Catching up needs the servers' own time."""
+    due = datetime.fromtimestamp((wall_ms() // 60_000 + 3) * 60, ZoneInfo("Asia/Kolkata"))
+
+    def sleep_until(seconds: int) -> None:
+        time.sleep(max(0, due.timestamp() + seconds - wall_ms() / 1000))
+
     group.environment |= {"TZ": "Asia/Kolkata", "DATABASE_URL": "pg://shop"}
-    group.start(
-        "32 17 * * * LEADER_JOB=plain echo plain >> ran\n"
-        "32 17 * * * LEADER_JOB=owed LEADER_CATCH_UP=1h echo $LEADER_NODE >> ran; "
+    (group.app / "crontab").write_text(
+        f"{due:%M %H} * * * LEADER_JOB=plain echo plain >> ran\n"
+        f"{due:%M %H} * * * LEADER_JOB=owed LEADER_CATCH_UP=1h echo $LEADER_NODE >> ran; "
         "until [ -e go ]; do sleep 0.1; done; sleep 2; echo $DATABASE_URL\n"
     )
-    group.sleep_until(1, 50)
-    for replica in group.running:
+    old = group.add(), group.add()
+    sleep_until(-10)
+    for replica in old:
         replica.signal()
-    group.sleep_until(2, 5)
+    sleep_until(5)
     new = {replica.name: replica for replica in (group.add(), group.add())}
     until(lambda: group.lines("ran") and "plain" in str(group.lines("alerts")), "both are handled", 240)
     runner = new[group.lines("ran")[0]]
@@ -83,5 +94,5 @@ def test_runs_missed_while_all_replicas_are_stopped_are_reported_or_caught_up_wi
     assert runner.wait() == 0
     assert "owed | leader: started" in runner.output
     assert "owed | pg://shop\nowed | leader: done" in runner.output
-    group.sleep_until(7, 10)
+    sleep_until(310)
     assert group.lines("ran") == [runner.name]

@@ -109,9 +109,9 @@ class ReplicaGroup:
         }
 
     def start(self, crontab: str, count: int = 2, **options) -> Replica:
-        """Start replicas at 12:00:00 UTC, a minute that they do not call, and return the leader."""
+        """Start replicas at noon UTC yesterday, a minute that they do not call, and return the leader."""
         (self.app / "crontab").write_text(crontab)
-        self.clock.set_ahead(12 * 3600 - clock.wall_ms() / 1000 % 86_400)
+        self.clock.set_ahead(-12 * 3600 - clock.wall_ms() / 1000 % 86_400)
         for replica in [self.add(**options) for _ in range(count)]:
             replica.wait_until_ready()
         return self.leader()

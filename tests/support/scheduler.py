@@ -2,10 +2,10 @@
 
 import os
 
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.crontab_file import load_crontab
 from leader.cron.daemon import process_start_time
 from leader.cron.host import local_host
-from leader.cron.scheduler_file import SchedulerCrontab
 from leader.jobs.crontab_shell import current_user
 from leader.scheduler.lines import scheduled_lines
 from leader.scheduler.timetable import ScheduledLine

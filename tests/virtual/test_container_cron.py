@@ -11,11 +11,11 @@ from random import Random
 
 import pytest
 
+from leader.api.scheduler_call import DUE_VARIABLE
 from leader.base import clock
 from leader.base.durations import MINUTE_MS
 from leader.cli import scan
 from leader.cron.time_zones import machine_zone
-from leader.jobs.scheduler_call import DUE_VARIABLE
 from leader.model.node_cron import NodeCronStatus
 from leader.scheduler.timetable import Timetable
 from tests.support.scheduler import parse_lines
@@ -166,3 +166,19 @@ def test_runs_missed_without_replicas_are_handled_within_four_minutes(cluster, m
     replicas.start()
     cluster.wait(minutes=4)
     assert (replicas.outcome("job00"), replicas.outcome("job01")) == ("reported", "started")
+
+
+def test_long_stop_raises_no_alert_and_a_killed_replica_is_listed_as_silent(cluster):
+    """Unlike an operator's pause, this one cannot have been forgotten."""
+    Replicas(cluster, "UTC", Random(0))
+    cluster.wait_until("01:58")
+    old, (other,) = cluster.leader(), cluster.followers()
+    old.cron.hang()
+    assert old.request("/v1/drain-and-pause", {"before_exit": True})[0] == 200
+    cluster.wait(minutes=35)
+    assert (other.problems(), cluster.alerts.received) == ([], [])
+    old.power_off()
+    cluster.wait(seconds=20)
+    for output in (other.output_of("leader status"), other.terminal_output("leader status")):
+        assert "silent" in output
+        assert "paused" not in output

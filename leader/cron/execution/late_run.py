@@ -23,16 +23,16 @@ from typing import IO
 
 import psutil
 
+from leader.cron.container.container_log import ContainerLog
+from leader.cron.container.logged_calls import CallMonitor, LoggedCall, shell_exit_code
+from leader.cron.container.scheduler_context import scheduler_job_context
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.daemon import CRON_NAMES
-from leader.cron.execution.container_log import ContainerLog
 from leader.cron.execution.job_context import JobContext, job_context, uses_pam
-from leader.cron.execution.logged_calls import CallMonitor, LoggedCall, shell_exit_code
 from leader.cron.execution.mail import CronMail, cron_mail
 from leader.cron.execution.manual_run import run_line, shell_arguments, split_command
 from leader.cron.execution.pam import check_account
-from leader.cron.execution.scheduler_context import scheduler_job_context
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
-from leader.cron.scheduler_file import SchedulerCrontab
 from leader.errors import Refused
 from leader.jobs.signal_pipe import MAX_POLL_MS, TERMINATING_SIGNALS, SignalPipe
 

@@ -9,9 +9,9 @@ import os
 import signal
 from collections.abc import Iterator
 
+from leader.cron.container.logged_calls import shell_exit_code
+from leader.cron.container.scheduler_context import SchedulerJobContext, scheduler_job_context
 from leader.cron.execution.job_context import JobContext, job_context
-from leader.cron.execution.logged_calls import shell_exit_code
-from leader.cron.execution.scheduler_context import SchedulerJobContext, scheduler_job_context
 from leader.cron.job_lines import LocalJobCrontabLine
 from leader.cron.parser import PERCENT
 from leader.cron.syntax import encode

@@ -144,7 +144,7 @@ def _remarks(node: NodeView, view: ClusterStatusView) -> Iterable[str]:
         yield "this node"
     if is_observer(node.roles):
         yield "observer"
-    if node_state(node, view.lease_ms) is NodeEligibilityState.SILENT:
+    if node.paused and node_state(node, view.lease_ms) is NodeEligibilityState.SILENT:
         yield NodeEligibilityState.SILENT
         return
     state = [word for word, holds in (("paused", node.paused), ("unfit", not node.fit)) if holds]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.capacity import MAX_LINES
-from leader.cli.cron_check import load_checked_crontab
+from leader.cli.cron.check import load_checked_crontab
 from leader.errors import ConfigurationError
 
 PROGRAMS = Path(sys.executable).parent

@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from leader.cron.execution import container_log
-from leader.cron.execution.container_log import MAX_QUEUED_BYTES, ContainerLog
-from leader.cron.execution.logged_calls import MAX_LINE_BYTES, CallMonitor, LoggedCall
-from leader.cron.execution.scheduler_context import SchedulerJobContext
-from leader.jobs.scheduler_call import START_PIPE_VARIABLE
+from leader.api.scheduler_call import START_PIPE_VARIABLE
+from leader.cron.container import container_log
+from leader.cron.container.container_log import MAX_QUEUED_BYTES, ContainerLog
+from leader.cron.container.logged_calls import MAX_LINE_BYTES, CallMonitor, LoggedCall
+from leader.cron.container.scheduler_context import SchedulerJobContext
 from leader.jobs.signal_pipe import SignalPipe
 
 START = f"echo > /proc/self/fd/${START_PIPE_VARIABLE}"

@@ -7,8 +7,12 @@ import pytest
 
 from leader.cli.crontabs import check_installed_crontabs
 from leader.cli.scan import scan
+from leader.cron.container.scheduler_file import (
+    find_scheduler_crontab,
+    publish_scheduler_crontab,
+    scheduler_file,
+)
 from leader.cron.job_lines import read_guarded_lines
-from leader.cron.scheduler_file import find_scheduler_crontab, publish_scheduler_crontab, scheduler_file
 from leader.errors import Refused
 from leader.inventory.wire import decode_inventory
 from leader.model.inventory import CrontabScanSettings

@@ -16,12 +16,14 @@ from leader.manual.tree import CliCommandSpec, read_tree
 
 PACKAGE = Path(__file__).parents[3] / "leader"
 INTERNAL_VARIABLES = {
+    "LEADER_CRON_DUE_MS",
+    "LEADER_CRON_START_FD",
     "LEADER_INHERITED",
     "LEADER_INHERITED_TCP",
     "LEADER_INHERITED_WATCHDOG",
     "LEADER_TEST_SERVER",
 }
-"""Variables that users never set: an agent passes them to its successor, or tests use them."""
+"""Variables that users never set: one of our processes passes them to another, or tests use them."""
 
 
 @pytest.fixture(scope="module")

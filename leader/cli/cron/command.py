@@ -12,8 +12,8 @@ from leader.base import clock
 from leader.base.paths import choose_client_socket
 from leader.base.plurals import format_count
 from leader.base.sanitize import printable
+from leader.cron.container.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
 from leader.cron.isolation import IsolatedFailure, map_isolated
-from leader.cron.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
 from leader.errors import ConfigurationError, UsageError
 from leader.jobs.options import parse_arguments
 from leader.jobs.signal_pipe import SignalPipe
@@ -75,7 +75,7 @@ def _check(file: str, socket: str, *, needs_configuration: bool) -> CheckedCront
     scheduler_pid = os.getpid()
 
     def check_in_child(file: str) -> CheckedCrontab | list[str]:
-        from leader.cli.cron_check import load_checked_crontab  # noqa: PLC0415 - see the module's docstring
+        from leader.cli.cron.check import load_checked_crontab  # noqa: PLC0415 - see the module's docstring
 
         try:
             return load_checked_crontab(file, socket, scheduler_pid, needs_configuration=needs_configuration)

@@ -4,13 +4,12 @@ import os
 from dataclasses import replace
 
 from leader.base.paths import may_exist
+from leader.cli.cron.rules import scheduler_refusals, setting_error
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.config.load import DEFAULT_PATH, load
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.crontab_file import load_crontab
 from leader.cron.host import local_host
-from leader.cron.scheduler_file import SchedulerCrontab
-from leader.doctor.cron_scheduler_rules import setting_error
-from leader.doctor.crontab import scheduler_refusals
 from leader.errors import ConfigurationError
 from leader.scheduler.lines import read_scheduler_crontab, scheduled_lines
 from leader.scheduler.timetable import ScheduledLine

@@ -10,8 +10,10 @@ from leader.cron.dialects import DAYS
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.time_zones import is_known_zone, named_zone
+from leader.doctor import DoctorFinding
 from leader.doctor.cron_file_rules import possible_user
 from leader.doctor.cron_problem import CRITICAL, CrontabProblem
+from leader.doctor.crontab import ADVISORY_RULES, find_problems, to_findings
 from leader.jobs.crontab_shell import FROM_CRONTAB
 from leader.model.schedule import UTC
 
@@ -20,6 +22,23 @@ WEEKDAY = f"(?:{'|'.join(DAYS)})"
 WEEKDAY_FIELD = re.compile(rf"{WEEKDAY}(?:[,-]{WEEKDAY})*\s", re.IGNORECASE)
 LITERAL_PERCENT = re.compile(r"[^%#]*(?:\d%\s|[/=]%|\bprintf\s+%)")
 """Further places in which a first % is hardly meant to end the command."""
+
+
+def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
+    """Return the findings that keep `leader cron` from starting, at most one for each line."""
+    # A problem of the file or of a variable would be reported again for each line that it affects.
+    problems = list(check_content(crontab)) or list(check_settings(crontab))
+    if not problems:
+        problems += check_entries(crontab)
+        problems += (
+            problem
+            for problem in find_problems(crontab, skipped=ADVISORY_RULES)
+            if problem.severity is CRITICAL or problem.code == "crontab-setting-unknown"
+        )
+        problems += check_other_dialects(crontab)
+        problems += check_monitoring(crontab)
+    first_by_line = {problem.number: problem for problem in reversed(problems)}
+    return to_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
 
 
 def setting_error(name: str, value: str, host: CronHostEnvironment) -> str:

@@ -10,13 +10,13 @@ import threading
 from collections.abc import Sequence
 from dataclasses import replace
 
+from leader.api.scheduler_call import START_PIPE_VARIABLE
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.threads import start_with_signals_blocked
-from leader.cron.execution.container_log import ContainerLog, line_prefix
-from leader.cron.execution.scheduler_context import SchedulerJobContext
+from leader.cron.container.container_log import ContainerLog, line_prefix
+from leader.cron.container.scheduler_context import SchedulerJobContext
 from leader.cron.syntax import encode
-from leader.jobs.scheduler_call import START_PIPE_VARIABLE
 from leader.jobs.signal_pipe import SignalPipe
 
 READ_BYTES = 8192

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.cron.scheduler_file import SchedulerCrontab
+from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.syntax import encode
 from leader.errors import Refused
 

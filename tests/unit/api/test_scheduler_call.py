@@ -5,8 +5,8 @@ import os
 import pytest
 
 from leader.api.claims import JobInvocation
+from leader.api.scheduler_call import DUE_VARIABLE, SchedulerCall
 from leader.errors import Undecided
-from leader.jobs.scheduler_call import DUE_VARIABLE, SchedulerCall
 
 
 def test_late_call_is_dated_by_its_minute_on_both_clocks(monkeypatch):

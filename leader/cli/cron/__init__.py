@@ -1,0 +1,1 @@
+"""`leader cron`: its arguments, and the checks before its start. Read `command.py` first."""
