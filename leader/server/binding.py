@@ -270,7 +270,7 @@ def bind_tcp(address: str, timeout_s: float | None = None, *, shares_port: bool 
         raise ConfigurationError(
             f"the agent cannot listen at {address} ({error.strerror or error}): "
             "set [api] listen to an address of this machine whose port is free, "
-            "with `leader config set api.listen HOST:PORT`"
+            "with LEADER_LISTEN or `leader config set api.listen HOST:PORT`"
         ) from error
     return listening
 
