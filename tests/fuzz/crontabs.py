@@ -253,7 +253,7 @@ class MemoryScanner(CrontabFileScanner):
 
 def run_doctor(crontab: ParsedCrontab, content: bytes) -> tuple[()]:
     """Run all rules of the doctor, including those that a scan skips. Their findings must be printable."""
-    for finding in doctor._to_findings(crontab, doctor._problems(crontab, content)):
+    for finding in doctor.to_findings(crontab, doctor.find_problems(crontab, content)):
         (finding.what + finding.why + finding.remedy).encode()
     return ()
 
