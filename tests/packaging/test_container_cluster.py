@@ -101,7 +101,8 @@ def test_stopping_leader_hands_over(cluster: ComposeCluster, initial: Leadership
     successor = cluster.wait_for_leader()
     assert successor.node != initial.node
     assert successor.term > initial.term
-    assert cluster.wait_for_end_cause(successor.node, initial.term) == "paused"
+    # The successor learns of the pause only if it reads the registry before the node has left.
+    assert cluster.wait_for_end_cause(successor.node, initial.term) in ("released", "paused")
 
 
 def test_killing_leader_fails_over_with_higher_term(cluster: ComposeCluster, initial: Leadership) -> None:
