@@ -17,6 +17,8 @@ from tests.support.pages import all_pages_text, blocks
 MANUAL = all_pages_text()
 LAUNCHER_LINES = "* * * * *  root  leader job catch-up\n", "* * * * *  leader job catch-up\n"
 """The only documented crontab line that must run on every node, and so has no guard."""
+CONTAINER_GUIDE = (PROJECT / "leader/manual/guide/containers.md").read_text()
+CONTAINER_CRONTABS = [block for block in blocks("crontab") if block in CONTAINER_GUIDE]
 QUORUM = (
     '[quorum]\ninstances = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "redis://10.0.2.11:6379"]\n'
 )
@@ -84,7 +86,17 @@ def test_readme_starts_with_both_crontab_guards() -> None:
     assert shell.startswith("SHELL=/usr/bin/leader-once\n")
 
 
-@pytest.mark.parametrize("block", [block for block in blocks("crontab") if block not in LAUNCHER_LINES])
+@pytest.mark.parametrize("block", CONTAINER_CRONTABS)
+def test_crontab_for_a_container_passes_its_check(block: str) -> None:
+    """It has no guard, because `leader cron` adds one."""
+    command = [sys.executable, "-m", "leader", "cron", "--check", "/dev/stdin"]
+    done = subprocess.run(command, input=block, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.parametrize(
+    "block", [block for block in blocks("crontab") if block not in (*LAUNCHER_LINES, *CONTAINER_CRONTABS)]
+)
 def test_every_crontab_line_has_five_fields_and_a_guard(block: str) -> None:
     """A line copied into a crontab is one that cron takes; the shell guards all lines below it."""
     guard = r"(?:\[ .* \] && )?leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"
