@@ -48,10 +48,14 @@ def node() -> Iterator[Node]:
 
 @pytest.fixture
 def copies(node: Node) -> Iterator[DaemonCopies]:
-    """Provide the daemon, and leave no service registered."""
+    """Provide the daemon, and leave no service registered or locked."""
     with daemon_copies() as copies:
         yield copies
     wait_for_state(node, "")
+    # The registration ends with `leader run`, but its killed children keep the lock until they have exited.
+    lock = ServiceLock(str(node.socket), "default", "worker")
+    until(lock.try_acquire, "no process of the service is left")
+    lock.release()
 
 
 # Restarts.
