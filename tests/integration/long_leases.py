@@ -48,21 +48,25 @@ def seed_released_lease(quorum: LocalRedisServers, elections: Sequence[str] = ("
 
 @contextmanager
 def seeded_quorum(
-    elections: Sequence[str] = ("default",), transport: str = "unix"
+    elections: Sequence[str] = ("default",), transport: str = "unix", options: Sequence[str] = ()
 ) -> Iterator[LocalRedisServers]:
     """Run three new servers on which the first election needs no wait."""
-    with quorum_of(3, transport=transport) as quorum:
+    with quorum_of(3, transport=transport, options=options) as quorum:
         seed_released_lease(quorum, elections)
         yield quorum
 
 
 @contextmanager
 def unstarted_cluster(
-    names: str, lease_s: int = LONG_LEASE_S, transport: str = "unix", **settings: Any
+    names: str,
+    lease_s: int = LONG_LEASE_S,
+    transport: str = "unix",
+    server_options: Sequence[str] = (),
+    **settings: Any,
 ) -> Iterator[Cluster]:
     """Yield nodes with a long lease and these `Settings`, on new servers, without starting their agents."""
     elections = list(settings.get("elections", ["default"]))
-    with seeded_quorum(elections, transport) as quorum, short_directory() as directory:
+    with seeded_quorum(elections, transport, server_options) as quorum, short_directory() as directory:
         cluster = Cluster(directory, Settings(quorum.urls, f"{lease_s}s", **settings), names, quorum)
         try:
             yield cluster

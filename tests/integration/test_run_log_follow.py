@@ -31,10 +31,10 @@ SERVERS = range(3)
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
     """Run the leader a and the follower b, and check that the ACL has denied them nothing."""
-    with unstarted_cluster("ab", RESTART_LEASE_S, more=LOG_OUTPUT) as cluster:
-        quorum, rules = cluster.quorum, MINIMAL_ACL.format(cluster=CLUSTER).split()
-        for index in SERVERS:
-            quorum.execute(index, "ACL", "SETUSER", "agent", "on", ">password", *rules)
+    # A restarted server would forget a user from ACL SETUSER, and log the agents' logins as denied.
+    user = ("--user", "agent", "on", ">password", *MINIMAL_ACL.format(cluster=CLUSTER).split())
+    with unstarted_cluster("ab", RESTART_LEASE_S, server_options=user, more=LOG_OUTPUT) as cluster:
+        quorum = cluster.quorum
         urls = [url.replace("://", "://agent:password@") for url in quorum.urls]
         for node in cluster.nodes.values():
             node.configure(replace(node.settings, urls=urls))
@@ -122,6 +122,7 @@ def test_follow_prints_each_line_once_when_its_redis_server_fails(cluster: Clust
         job.print_and_expect("the server has failed")
         job.finish()
     cluster.quorum.restart(index, keep_data=False)
+    until(cluster.all_listen, "all nodes have reconnected, so the check of the ACL covers that too")
 
 
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["crash", "power-cut"])
