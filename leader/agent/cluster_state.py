@@ -14,6 +14,7 @@ from leader.membership.entry import (
     ALERTS,
     CONFIG_REFUSED,
     CRON_FAILOVER,
+    EXITING,
     FAILED_PREFIX,
     HOSTS_SERVER,
     INVENTORY,
@@ -127,6 +128,7 @@ def _conditions(
             HOSTS_SERVER in entry.features,
             SYNC_FAILING in entry.features,
             PAUSED_INDEFINITELY in entry.features,
+            EXITING in entry.features,
         )
         for node, (_, entry) in registry.nodes().items()
     }

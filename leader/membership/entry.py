@@ -109,6 +109,8 @@ SYNC_FAILING = "sync-failing"
 """Marks a node that keeps failing to sync the shared records, although its heartbeats work."""
 PAUSED_INDEFINITELY = "paused-indefinitely"
 """Marks a node whose pause does not end by itself. An older agent does not tell."""
+EXITING = "exiting"
+"""Marks a replica of `leader cron` that has handed over, and only waits for its running jobs."""
 REJECTED_PREFIX = "rejected:"
 """Marks the item that gives the `LeaseClaimBlockReason` of a node which may not claim."""
 FAILED_PREFIX = "failed:"
@@ -128,6 +130,7 @@ def published_features(  # noqa: PLR0913 - keyword arguments
     hosts_server: bool = False,
     is_sync_failing: bool = False,
     is_paused_indefinitely: bool = False,
+    is_exiting: bool = False,
 ) -> tuple[str, ...]:
     """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
     # Without NOTIFICATIONS, older nodes also choose another sender.
@@ -141,6 +144,7 @@ def published_features(  # noqa: PLR0913 - keyword arguments
         HOSTS_SERVER: hosts_server,
         SYNC_FAILING: is_sync_failing,
         PAUSED_INDEFINITELY: is_paused_indefinitely,
+        EXITING: is_exiting,
     }
     conditions += (mark for mark, applies in marks.items() if applies)
     return *FEATURES, SAFEGUARDS, *notifies, *conditions

@@ -63,6 +63,8 @@ class NodeConditions(NamedTuple):
     is_sync_failing: bool = False
     """Whether it keeps failing to sync the shared records, although its heartbeats work."""
     is_paused_indefinitely: bool = False
+    is_exiting: bool = False
+    """Whether it is a replica of `leader cron` that only waits for its running jobs."""
 
 
 class ScanHistory(NamedTuple):
@@ -225,8 +227,13 @@ class ClusterState:
         return job.is_expired(self.now_ms)
 
     def candidates(self, election: str) -> list[NodeCronSnapshot]:
-        """Return the cron jobs and cron status of each live node that is a candidate in `election`."""
-        names = {node.name for node in self.view.nodes if node.priority.get(election)}
+        """Return the cron jobs and cron status of each live node that is a candidate in `election`.
+
+        A paused node counts, since it may lead again. An exiting replica does not. It keeps the crontab from
+        before the deploy for as long as its last job runs, and nothing will call those lines.
+        """
+        nodes = (node for node in self.view.nodes if not self.conditions_of(node.name).is_exiting)
+        names = {node.name for node in nodes if node.priority.get(election)}
         return [node for node in self.live_inventories if node.node in names]
 
     def leader_of(self, election: str) -> str:

@@ -132,8 +132,11 @@ class OperatorCommandHandler:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._draining: list[PendingStepDown] = []
         self.current_pause = store.load()
-        self.is_exiting = False
+
+    @property
+    def is_exiting(self) -> bool:
         """Whether `leader cron` has paused this node, and will stop the agent."""
+        return isinstance(self.current_pause, PauseBeforeExit)
 
     # Lifecycle.
 
@@ -339,7 +342,6 @@ class OperatorCommandHandler:
         """
         pause = PauseBeforeExit(reason, _describe_peer(peer), clock.wall_ms(), None)
         async with self._pause_lock:
-            self.is_exiting = True
             result = self._apply_pause(pause, peer)
         await self._pending(requests).wait_until_idle(restarts_timeout=False)
         return result
@@ -365,6 +367,10 @@ class OperatorCommandHandler:
                 await run_in_thread(lambda: self._store.save(pause))
             except OSError as error:
                 raise Refused(_pause_error_message("saved", error)) from error
+            # The saved pause applies after a restart. If it replaced that of the stop, its expiry would let
+            # a replica lead that calls no more jobs.
+            if isinstance(self.current_pause, PauseBeforeExit):
+                return NodePauseResult(self.current_pause.view(), self._no_candidate_warning())
             return self._apply_pause(pause, peer)
 
     def _apply_pause(self, pause: NodePause, peer: PeerCredentials) -> NodePauseResult:

@@ -27,7 +27,7 @@ from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
 from leader.model.services import ServiceReport
 from leader.node.health_checker import HealthChecker
-from leader.node.pause import NodePause
+from leader.node.pause import NodePause, PauseBeforeExit
 from leader.node.successor_waiter import SuccessorWaiter
 from leader.problems.kinds import ALERTED_KINDS
 from leader.records.store import SharedRecordStore
@@ -113,6 +113,7 @@ class NodeRegistryEntryBuilder:
         responding = responding_workers(self.workers, now)
         untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
         forbidden, pause = self.eligibility.reasons, self.current_pause()
+        is_exiting = isinstance(pause, PauseBeforeExit)
         is_sync_failing = bool(self.records.sync_problem)
         # A node that has never read the alerts raises none, so the others must choose another sender.
         can_send = self.records.has_synced or not is_sync_failing
@@ -155,7 +156,8 @@ class NodeRegistryEntryBuilder:
                 is_config_refused=self.features.is_config_refused,
                 hosts_server=self.features.hosts_server,
                 is_sync_failing=is_sync_failing,
-                is_paused_indefinitely=pause is not None and pause.is_indefinite,
+                is_paused_indefinitely=pause is not None and pause.until_ms is None and not is_exiting,
+                is_exiting=is_exiting,
             ),
         )
 

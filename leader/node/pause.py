@@ -36,11 +36,6 @@ class NodePause:
         return self.remaining_ms == 0
 
     @property
-    def is_indefinite(self) -> bool:
-        """Whether only an operator can end the pause, so that it may have been forgotten."""
-        return self.until_ms is None
-
-    @property
     def description(self) -> str:
         """The pause as text for messages: `by USER until TIME: REASON`."""
         until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
@@ -52,12 +47,7 @@ class NodePause:
 
 
 class PauseBeforeExit(NodePause):
-    """The pause of a replica that is stopping."""
-
-    @property
-    def is_indefinite(self) -> bool:
-        """False: it ends with the replica's last job, however long that takes."""
-        return False
+    """The pause of a replica that is stopping. It lasts until the agent exits, after the last job."""
 
 
 class PauseStore:

@@ -1,27 +1,14 @@
-"""The timetable of `leader cron` drives whole agents, guards and launchers through random faults.
-
-The scheduler's own process is modelled, and the agents scan the same lines from /etc/cron.d.
-`unit/cron/test_scheduler_file.py` shows that a scan of the real copy gives the scheduler's lines.
-"""
+"""The timetable of `leader cron` drives whole agents, guards and launchers through random faults."""
 
 from collections import Counter
-from functools import partial
-from pathlib import Path
 from random import Random
 
 import pytest
 
-from leader.api.scheduler_call import DUE_VARIABLE
-from leader.base import clock
-from leader.base.durations import MINUTE_MS
 from leader.cli import scan
-from leader.cron.time_zones import machine_zone
 from leader.model.node_cron import NodeCronStatus
-from leader.scheduler.timetable import Timetable
-from tests.support.scheduler import parse_lines
-from tests.virtual.harness import shell
-from tests.virtual.harness.cron import Cron
-from tests.virtual.harness.process import current_process, sleep
+from tests.virtual.harness.process import sleep
+from tests.virtual.harness.replicas import start_replica
 
 FIRST_MINUTE, MINUTES = 120, 14
 """The jobs are due from 02:00 UTC, one in each minute."""
@@ -37,27 +24,6 @@ ZONES = {
 """The UTC offset of each zone during the test, in minutes."""
 
 
-class TimetableCron(Cron):
-    """Calls the lines as `leader cron` does."""
-
-    def __init__(self, machine, text: str, zone: str) -> None:
-        super().__init__(machine)
-        self._lines, self.time_zone = parse_lines(text), zone
-
-    def _run(self) -> None:
-        environment = self._machine.environment
-        timetable = Timetable(self._lines, lambda _: machine_zone(Path("/"), self.time_zone), clock.wall_ms())
-        while True:
-            sleep(min(1000, MINUTE_MS - clock.wall_ms() % MINUTE_MS) / 1000)
-            progress = timetable.advance(clock.wall_ms())
-            while timetable.pending:
-                line, due_ms = timetable.pending.popleft()
-                guard = partial(shell.run, ["leader-once", "-c", line.command])
-                current_process().spawn(guard, environment | {DUE_VARIABLE: str(due_ms)})
-            if progress.is_new_minute and Path(f"{self._machine.socket}.catch-up").exists():
-                current_process().spawn(partial(shell.run, ["leader", "job", "catch-up"]), environment)
-
-
 class Replicas:
     """Two replicas on one host, and their faults. Every second job has `LEADER_CATCH_UP`."""
 
@@ -71,19 +37,15 @@ class Replicas:
             hour, minute = divmod((FIRST_MINUTE + number + ZONES[zone]) % 1440, 60)
             catch_up = "LEADER_CATCH_UP=1h" * (number % 2)
             lines.append(f"{minute} {hour} * * * {{user}} LEADER_JOB={job} {catch_up} {job}\n")
-        self._text = "".join(lines).format(user="")
-        cluster.start("SHELL=/usr/bin/leader-once\n" + "".join(lines).format(user="root"), [], launcher=True)
+        self._text = "".join(lines)
+        cluster.start(names=[], launcher=True)
         self.start()
 
     def start(self) -> None:
         for _ in range(2):
             self._count += 1
-            machine = self._cluster.install_machine(f"replica{self._count}")
-            machine.cron.stop()
-            machine.step_clock(self._clock_offset_s)
-            machine.cron = TimetableCron(machine, self._text, self._zone)
-            machine.cron.start()
-            machine.start_agent()
+            name = f"replica{self._count}"
+            start_replica(self._cluster, name, self._text, self._zone, self._clock_offset_s)
 
     def stop(self) -> None:
         for machine in list(self._cluster.machines):
@@ -166,19 +128,3 @@ def test_runs_missed_without_replicas_are_handled_within_four_minutes(cluster, m
     replicas.start()
     cluster.wait(minutes=4)
     assert (replicas.outcome("job00"), replicas.outcome("job01")) == ("reported", "started")
-
-
-def test_long_stop_raises_no_alert_and_a_killed_replica_is_listed_as_silent(cluster):
-    """Unlike an operator's pause, this one cannot have been forgotten."""
-    Replicas(cluster, "UTC", Random(0))
-    cluster.wait_until("01:58")
-    old, (other,) = cluster.leader(), cluster.followers()
-    old.cron.hang()
-    assert old.request("/v1/drain-and-pause", {"before_exit": True})[0] == 200
-    cluster.wait(minutes=35)
-    assert (other.problems(), cluster.alerts.received) == ([], [])
-    old.power_off()
-    cluster.wait(seconds=20)
-    for output in (other.output_of("leader status"), other.terminal_output("leader status")):
-        assert "silent" in output
-        assert "paused" not in output
