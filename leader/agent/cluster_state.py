@@ -88,6 +88,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         nodes_without_safeguards=cluster.nodes_without(SAFEGUARDS),
         alert_kinds={each.node: each.alert_kinds for each in others if each.alert_kinds is not None},
         older_features={each.node: each.features for each in others if each.alert_kinds is None},
+        is_replica=features.is_replica,
         is_synced=records.has_synced,
         nodes_unable_to_check=cluster.nodes_with_failed(ALERTS, INVENTORY),
         is_cron_state_complete=not cluster.nodes_with_failed(INVENTORY, CRON_FAILOVER),

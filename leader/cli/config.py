@@ -13,16 +13,15 @@ import typer
 
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
-from leader.base.paths import agent_state_directory, choose_client_socket, may_exist
+from leader.base.paths import agent_state_directory
 from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.cli.problems import send_test_alert
 from leader.config.address import hide_password, parse_address
-from leader.config.keys import SECTIONS, VARIABLES
+from leader.config.keys import VARIABLES
 from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
-from leader.cron.container.scheduler_file import has_scheduler_file
 from leader.doctor import DoctorFinding
 from leader.doctor.configuration import check_health_check, check_values
 from leader.election.configuration import compatibility_key
@@ -30,6 +29,7 @@ from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
+from leader.reconfigure.replicas import refuse_in_replica
 from leader.reconfigure.setting_syntax import (
     QUORUM_OPTIONS,
     SettingChange,
@@ -134,7 +134,7 @@ def set_key(
     For quorum.instances and quorum.lease, it runs `leader quorum` with --set or --lease.
     """
     key, words = split_assignment(key, values or [])
-    _refuse_in_replica(key, config)
+    refuse_in_replica(key, config)
     if key not in QUORUM_OPTIONS:
         refuse_cluster_wide_key(key)
     path = parse_key(key)
@@ -154,24 +154,9 @@ def unset_key(key: KeyArgument, ssh: SshOption = None, config: FileOption = None
 
     The key elections.NAME removes a whole election.
     """
-    _refuse_in_replica(key, config)
+    refuse_in_replica(key, config)
     refuse_cluster_wide_key(key)
     _run_change(SettingChange(parse_key(key, allow_election=True), None), ssh or (), config)
-
-
-def _refuse_in_replica(key: str, config: str | None) -> None:
-    """Say how a replica without a file changes a key, since many remedies recommend `config set`."""
-    path = configuration_path(config, os.environ)
-    if may_exist(path) or not has_scheduler_file(choose_client_socket(os.environ)):
-        return
-    variables = {f"{s.name}.{k.name}".lstrip("."): k.variable for s in SECTIONS for k in s.keys}
-    if key in QUORUM_OPTIONS:
-        remedy = f"stop all replicas, and start new ones with that {variables[key]} and a new LEADER_CLUSTER"
-    elif variables.get(key):
-        remedy = f"change {variables[key]} for all replicas, and deploy them"
-    else:
-        remedy = f"put {key} into {path} in the image, and deploy it"
-    raise ConfigurationError(f"this replica has no configuration file: {remedy}")
 
 
 @config.command()

@@ -22,6 +22,7 @@ from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, 
 from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
 from leader.reconfigure.purge import purge_server
+from leader.reconfigure.replicas import refuse_in_replica
 from leader.reconfigure.restore import restore_plan
 from leader.reconfigure.setting_host import LocalSettingHost
 from leader.reconfigure.ssh import connect, serve_requests
@@ -91,6 +92,7 @@ def quorum(  # noqa: PLR0913 - one for each option
         path = configuration_path(config, os.environ)
         serve_requests(LocalQuorumChangeHost(path), LocalSettingHost(path))
     elif is_change:
+        refuse_in_replica("quorum.instances" if lease is None else "quorum.lease", config)
         plan = plan_change(config, addresses or (), lease)
         if token:
             print(encode_token(join_files(plan.joint)))

@@ -133,6 +133,8 @@ class ClusterState:
     """The kinds of problems for which each other node raises alerts."""
     older_features: Mapping[str, Collection[str]] = field(default_factory=dict)
     """The features of the other nodes that publish no `alert_kinds`, which are those of 0.5 and earlier."""
+    is_replica: bool = False
+    """Whether this node is a replica of `leader cron`. Remedies assume that the other nodes are too."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
     nodes_unable_to_check: Collection[str] = ()

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import asdict
 
 from leader.base.durations import DAY_MS, format_duration
+from leader.base.sanitize import name_argument
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
 from leader.model.faults import FaultText
@@ -145,7 +146,10 @@ def _failed_features(state: ClusterState) -> Iterator[Problem]:
     for node in sorted(state.alive):
         if features := state.conditions_of(node).failed_features:
             fault = f"features are down on {node}"
-            yield Problem(ProblemKind.FEATURE_DOWN, fault, cause=", ".join(features), node=node)
+            command = f"docker logs {name_argument(node)}" if state.is_replica else ""
+            yield Problem(
+                ProblemKind.FEATURE_DOWN, fault, cause=", ".join(features), node=node, command=command
+            )
 
 
 # A scan that was complete and no longer is.

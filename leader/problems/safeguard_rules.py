@@ -23,7 +23,12 @@ from leader.problems.safeguards import (
     SafeguardState,
     reason_on,
 )
-from leader.problems.spare_leader import STOPPED_AGENT_REMEDY, last_server_host, missing_candidates
+from leader.problems.spare_leader import (
+    REPLICA_REMEDY,
+    STOPPED_AGENT_REMEDY,
+    last_server_host,
+    missing_candidates,
+)
 
 MAX_SAFE_LEASE_MS = 20_000
 """After a crash, the followers' calls must still be waiting when the next leader is elected."""
@@ -31,7 +36,7 @@ MAX_REASONS = 50
 STARTUP_MS = MINUTE_MS
 """How long after its start an agent may still be finding out whether its cron works."""
 NOT_SCANNED = "the crontabs have not been scanned"
-READ_LOG = "read the agent's log there: journalctl -u leader"
+READ_LOG = "read the agent's log there: journalctl -u leader, or the container's log"
 PREDICTABLE_LINE_REMEDY = "start the line with its guard, on a fixed schedule that is longer than the gap"
 NO_MAJORITY = SafeguardReason("this node sees no majority")
 NO_SUCCESSOR = CronHandoverBlock(CronHandoverBlockReason.NO_SUCCESSOR)
@@ -198,10 +203,19 @@ def _cron_failover(state: ClusterState, checks: CronFailoverChecks) -> Safeguard
             )
             doubts.append(SafeguardReason(message, tuple(nodes)))
         elif check.block is not None:
-            message = f"{leader} would keep leading {election} because {check.block.message}"
-            remedy = HANDOVER_REMEDIES[check.block.reason].format(leader=leader, election=election)
-            faults.append(SafeguardReason(message, (leader,), remedy))
+            faults.append(_block_reason(state, election, leader, check.block))
     return _conclude(SafeguardName.CRON_FAILOVER, faults, doubts)
+
+
+def _block_reason(
+    state: ClusterState, election: str, leader: str, block: CronHandoverBlock
+) -> SafeguardReason:
+    remedy = HANDOVER_REMEDIES[block.reason].format(leader=leader, election=election)
+    if block == NO_SUCCESSOR and state.is_replica:
+        remedy = REPLICA_REMEDY
+    return SafeguardReason(
+        f"{leader} would keep leading {election} because {block.message}", (leader,), remedy
+    )
 
 
 def _future_successors(state: ClusterState, election: str, leader: str) -> list[str]:
@@ -244,8 +258,9 @@ def _spare_leader(state: ClusterState) -> Safeguard:
             doubts.append(reason_on(unchecked, "the first health check has not finished"))
         else:
             if stopped := _stopped_candidates(state, election):
-                obstacles.insert(0, reason_on(stopped, "the agent has stopped", STOPPED_AGENT_REMEDY))
-            remedy = "add one with: leader setup --join"
+                remedy = REPLICA_REMEDY if state.is_replica else STOPPED_AGENT_REMEDY
+                obstacles.insert(0, reason_on(stopped, "the agent has stopped", remedy))
+            remedy = REPLICA_REMEDY if state.is_replica else "add one with: leader setup --join"
             faults += obstacles or [SafeguardReason(f"{election} has no second candidate", (), remedy)]
     return _conclude(SafeguardName.SPARE_LEADER, faults, doubts)
 
@@ -265,7 +280,10 @@ def takeover_obstacle(state: ClusterState, node: NodeView, election: str) -> Saf
     name, conditions = node.name, state.conditions_of(node.name)
     cron = _cron_fault(state, name, election)
     if name not in state.alive:
-        message, remedy = f"{name} is down", "run there: systemctl start leader"
+        message = f"{name} is down"
+        remedy = REPLICA_REMEDY if state.is_replica else "run there: systemctl start leader"
+    elif conditions.is_exiting:
+        message, remedy = f"{name} is stopping", REPLICA_REMEDY
     elif conditions.rejection:
         message, remedy = f"the Redis servers reject {name}", rejection_remedy(name, conditions.rejection)
     elif node.paused:
@@ -325,6 +343,8 @@ def _alert_delivery(state: ClusterState) -> Safeguard:
     # A node whose alerts are down does not publish whether it has a command.
     if not faults and set(state.alive).isdisjoint(state.notifiers):
         remedy = "run on every node: leader config set jobs.on_trouble 'COMMAND'"
+        if state.is_replica:
+            remedy = "set LEADER_ON_TROUBLE for all replicas, and deploy them"
         nodes = sorted(set(state.alive).difference(state.outdated_nodes))  # those do not publish it either
         faults.append(reason_on(nodes, "on_trouble is not set", remedy))
     if state.view.tolerates < 0:  # only the outage itself can be reported, unless other nodes have a majority

@@ -16,6 +16,8 @@ from leader.problems.model import AlertResolution, Problem, list_names, names_ar
 STOPPED_AGENT_REMEDY = (
     "run there: systemctl start leader (for a node that is gone for good: leader forget NODE)"
 )
+REPLICA_REMEDY = "start another replica"
+"""A replica that is missing or stopping is replaced, not repaired."""
 
 
 def missing_candidates(state: ClusterState, election: str) -> list[str]:
@@ -63,12 +65,14 @@ class UnableCandidates(NamedTuple):
         )
         return ", and ".join(compress(causes, self))
 
-    def advise(self) -> str:
+    def advise(self, state: ClusterState) -> str:
         """Say how to let the first of them lead, since one is enough."""
-        if self.paused:
-            return f"run on {self.paused[0]}: leader resume"
+        if resumable := [node for node in self.paused if not state.conditions_of(node).is_exiting]:
+            return f"run on {resumable[0]}: leader resume"
         if self.unhealthy:
             return f"run on {self.unhealthy[0]}: {DOCTOR}"
+        if self.paused or (self.stopped and state.is_replica):
+            return REPLICA_REMEDY
         return STOPPED_AGENT_REMEDY if self.stopped else ""
 
 
@@ -106,7 +110,7 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
         ProblemKind.NO_SPARE,
         f"no node can take over {election} from {able[0]}",
         cause=unable.describe(),
-        advice=unable.advise(),
+        advice=unable.advise(state),
         election=election,
         nodes=unable.names,
         variant="" if has_stopped_agent else ProblemVariant.RUNNING_SPARES,

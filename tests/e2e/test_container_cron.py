@@ -98,9 +98,22 @@ def test_commands_give_advice_for_a_container(group):
     assert leader.name in refusal
     assert "ssh" not in refusal
     assert "LEADER_KEEP_OUTPUT" in follower.run("config", "set", "jobs.keep_output", "true").stderr
+    assert "LEADER_LEASE" in follower.run("quorum", "--lease", "5s").stderr
     report = follower.query("doctor")
     assert f"crontab {group.app}/crontab" in report["checked"]
     assert [each for each in report["findings"] if each["code"].startswith("crontab")] == []
+
+
+def test_status_of_a_single_replica_recommends_another_one_and_a_variable(group):
+    """A container has neither systemd nor `leader setup`."""
+    del group.environment["LEADER_ON_TROUBLE"]
+    replica = group.start(f"{NEVER} LEADER_JOB=rare true\n", 1)
+
+    def status() -> str:
+        return replica.run("status", "--timeout=30s").stdout
+
+    until(lambda: status().count("; start another replica") == 2, "two safeguards lack a second replica")
+    assert "LEADER_ON_TROUBLE" in status()
 
 
 def test_stop_hands_over_and_lets_the_job_finish(group):

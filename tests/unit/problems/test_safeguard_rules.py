@@ -102,6 +102,11 @@ CASES = {
         ("spare-leader", "no crontab on b", ("b",), "install the crontab"),
         [],
     ),
+    "dead replica": (
+        replace(HEALTHY, alive={"a"}, is_replica=True),
+        ("spare-leader", "b is down", ("b",), "start another replica"),
+        [],
+    ),
     "spare that does not contend": (
         with_conditions(contends=False),
         ("spare-leader", "b cannot become leader", ("b",), "leader status"),

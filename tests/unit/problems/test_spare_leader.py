@@ -9,6 +9,7 @@ from leader.base.durations import HOUR_MS
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
+from leader.problems.spare_leader import REPLICA_REMEDY, unable_candidates
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node, with_view
 
 HOST = NodeConditions(hosts_server=True)
@@ -108,8 +109,18 @@ def test_alert_is_resolved_only_by_a_spare_or_a_retirement(state: ClusterState, 
         (replace(ALONE, conditions={}), "the agent has stopped on b, c", "systemctl start leader"),
         (replace(A_DAY_LATER, conditions={}), "default has no second candidate", "setup --join"),
         (RETIRED, "default has no second candidate", "setup --join"),
+        (replace(ALONE, conditions={}, is_replica=True), "the agent has stopped on b, c", "another replica"),
+        (replace(RETIRED, is_replica=True), "default has no second candidate", "another replica"),
     ],
-    ids=["stopped", "a day later", "scaled in", "scaled in a day ago", "retired"],
+    ids=[
+        "stopped",
+        "a day later",
+        "scaled in",
+        "scaled in a day ago",
+        "retired",
+        "stopped replicas",
+        "single replica",
+    ],
 )
 def test_safeguard_names_the_nodes_that_may_return(state: ClusterState, message: str, remedy: str) -> None:
     """With separate servers, they are named for a day."""
@@ -151,3 +162,12 @@ def test_alert_about_a_paused_spare_ends_when_that_node_is_scaled_in() -> None:
     alone = replace(ALONE, conditions={}, inventories={})
     assert find_resolution(replace(alone, recently_seen={"b"}), problem) is None
     assert find_resolution(alone, problem) == "removed"
+
+
+def test_stopping_replica_is_not_advised_to_resume() -> None:
+    """It would refuse."""
+    state = with_node(healthy_state(), "b", paused=True)
+    state = replace(state, conditions={"b": NodeConditions(contends=False, is_exiting=True)})
+    ((reason,),) = (each.reasons for each in report_of(state).safeguards if each.name == "spare-leader")
+    assert (reason.message, reason.remedy) == ("b is stopping", REPLICA_REMEDY)
+    assert unable_candidates(state, "default").advise(state) == REPLICA_REMEDY
