@@ -2,100 +2,19 @@
 
 Lines have a timestamp unless the journal adds one. Untrusted text is sanitized, and repeated lines are
 rate-limited so that no client can fill a disk.
-
-A separate thread does the writing, because a terminal after Ctrl-S or a stalled pipe blocks indefinitely.
-When its queue is full, lines are dropped and replaced by a count.
 """
 
-import io
 import json
 import logging
 import os
 import sys
-import threading
 import traceback
-from collections import deque
-from collections.abc import Callable
 from io import TextIOWrapper
 from typing import TextIO
 
 from leader.base import clock
+from leader.base.log_writer import BackgroundLogWriter
 from leader.base.sanitize import printable
-from leader.base.threads import start_with_signals_blocked
-
-MAX_PENDING_LINES = 1000
-FLUSH_TIMEOUT_S = 2.0
-"""How long process exit waits for a line, counted from when it reached the head of the queue."""
-
-
-class BackgroundLogWriter(io.BufferedIOBase):
-    """A non-blocking stream that queues lines and writes them in order on a background thread."""
-
-    name = "<stderr>"
-
-    def __init__(self, stream: TextIO, format_dropped: Callable[[int], str]) -> None:
-        """Start the thread. `format_dropped` builds the line that reports a number of dropped lines."""
-        self._stream = stream
-        self._format_dropped = format_dropped
-        self._pending: deque[bytes | int] = deque()
-        """Lines, and counts of lines dropped between them. The first item is being written."""
-        self._head_since = 0
-        self._changed = threading.Condition()
-        start_with_signals_blocked(threading.Thread(target=self._write_loop, name="log", daemon=True))
-
-    def writable(self) -> bool:
-        """Return True: the stream always accepts lines."""
-        return True
-
-    def write(self, line: bytes, /) -> int:  # type: ignore[override]  # a text stream passes only bytes
-        """Queue a line, or drop and count it if the queue is full."""
-        with self._changed:
-            if not self._pending:
-                self._head_since = clock.now_ns()
-            if len(self._pending) < MAX_PENDING_LINES:
-                self._pending.append(line)
-            elif isinstance(self._pending[-1], int):
-                self._pending[-1] += 1
-            else:
-                self._pending.append(1)
-            self._changed.notify_all()
-        return len(line)
-
-    def finish(self) -> None:
-        """Wait until the queue is empty or the flush timeout expires."""
-        with self._changed:
-            waited_s = (clock.now_ns() - self._head_since) / 1e9
-            self._changed.wait_for(lambda: not self._pending, FLUSH_TIMEOUT_S - waited_s)
-
-    def _write_loop(self) -> None:
-        dropped = 0
-        while True:
-            with self._changed:
-                self._changed.wait_for(lambda: self._pending)
-                first = self._pending[0]
-            dropped = (
-                self._write_line(b"", dropped + first)
-                if isinstance(first, int)
-                else self._write_line(first, dropped)
-            )
-            with self._changed:
-                self._pending.popleft()
-                self._head_since = clock.now_ns()
-                self._changed.notify_all()
-
-    def _write_line(self, line: bytes, dropped: int) -> int:
-        """Write a log line, preceded by a notice if `dropped` earlier lines were lost.
-
-        Return the number of lost lines that have not been reported yet.
-        """
-        text = (self._format_dropped(dropped).encode() if dropped else b"") + line
-        try:
-            while text:
-                text = text[os.write(self._stream.fileno(), text) :]
-        except OSError:  # the disk is full, or the reader gone
-            return dropped + bool(line)
-        return 0
-
 
 RATE_LIMIT_BURST = 20
 RATE_LIMIT_INTERVAL_NS = 10_000_000_000
@@ -204,13 +123,11 @@ class NonBlockingLogHandler(logging.StreamHandler[TextIO]):
     """A log handler that writes on a thread. `logging.shutdown` waits briefly for it at exit."""
 
     def __init__(self, stream: TextIO, formatter: logging.Formatter) -> None:
-        def format_dropped(count: int) -> str:
-            lines = "1 line was" if count == 1 else f"{count} lines were"
-            message = f"{lines} lost: the log was not read, or could not be written"
+        def format_warning(message: str) -> bytes:
             record = logging.LogRecord(log.name, logging.WARNING, __file__, 0, message, None, None)
-            return f"{formatter.format(record)}\n"
+            return f"{formatter.format(record)}\n".encode()
 
-        self._writer = BackgroundLogWriter(stream, format_dropped)
+        self._writer = BackgroundLogWriter(stream.fileno(), format_warning)
         super().__init__(
             TextIOWrapper(self._writer, stream.encoding, "backslashreplace", line_buffering=True)
         )

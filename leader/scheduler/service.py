@@ -67,7 +67,7 @@ class Scheduler:
         has_agent_died = self._has_agent_exited()
         self._end_calls()
         code = self._report_agent_exit() if has_agent_died else self._stop_agent()
-        self._log.flush()
+        self._log.finish()
         return code
 
     # Calling the lines.

@@ -102,7 +102,7 @@ class LoggedCall:
         if len(text.partition(b"\n")[0]) > max_bytes:
             text = text[:max_bytes] + b"\n" + text[max_bytes:]
         *lines, self._partial_line = text.split(b"\n")
-        self._log.add_lines(b"".join(self._prefix + line + b"\n" for line in lines))
+        self._log.write(b"".join(self._prefix + line + b"\n" for line in lines))
         self._bytes_before_result -= len(data)
         if not data:
             self._end_line()
@@ -138,7 +138,7 @@ class LoggedCall:
 
     def _end_line(self) -> None:
         if self._partial_line:
-            self._log.add_lines(self._prefix + self._partial_line + b"\n")
+            self._log.write(self._prefix + self._partial_line + b"\n")
             self._partial_line = b""
 
 

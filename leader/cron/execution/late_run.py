@@ -82,7 +82,7 @@ def _run_and_log(local: LocalJobCrontabLine, option: str, tick_ms: int, schedule
                     call.send_signal(number)
                 elif not call.has_unlogged_result:
                     monitor.calls.clear()  # only a daemon of the job still has the pipe
-    log.flush()
+    log.finish()
     return shell_exit_code(call.process.returncode)
 
 

@@ -10,12 +10,19 @@ from typing import TextIO
 
 import pytest
 
-from leader.base import logs
-from leader.base.logs import BackgroundLogWriter, JsonLogFormatter, NonBlockingLogHandler
+from leader.base import log_writer
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
+from leader.base.log_writer import BackgroundLogWriter
+from leader.base.logs import JsonLogFormatter, NonBlockingLogHandler
 from tests.support.polling import WAIT_TIMEOUT_S
 
 FILLER = b"."
 RECORD = logging.LogRecord("leader", logging.INFO, __file__, 1, "it happened", None, None)
+
+
+def format_warning(message: str) -> bytes:
+    """Return the start of the message as a line."""
+    return f"{message.partition(':')[0]}\n".encode()
 
 
 class Pipe:
@@ -41,7 +48,8 @@ class Pipe:
         return text.replace(FILLER, b"").splitlines()
 
     def close(self) -> None:
-        """Close the read end."""
+        """Close both ends."""
+        self.inlet.close()
         os.close(self._out)
 
 
@@ -58,21 +66,21 @@ def test_unread_log_lines_are_queued_and_overflow_is_counted(
     pipe: Pipe, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Queued lines arrive in order, with the number of lost lines in their place."""
-    monkeypatch.setattr(logs, "MAX_PENDING_LINES", 3)
+    monkeypatch.setattr(log_writer, "MAX_QUEUED_BYTES", 6)
     pipe.fill()
-    writer = BackgroundLogWriter(pipe.inlet, "{} lost\n".format)
+    writer = BackgroundLogWriter(pipe.inlet.fileno(), format_warning)
     for number in range(8):
         writer.write(b"%d\n" % number)
-    assert pipe.lines(4) == [b"0", b"1", b"2", b"5 lost"]
+    assert pipe.lines(4) == [b"0", b"1", b"2", b"5 lines were lost"]
     writer.write(b"8\n")
     assert pipe.lines(1) == [b"8"]
 
 
 def test_log_writer_finish_waits_for_pending_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """All lines are in the file when it returns."""
-    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", WAIT_TIMEOUT_S)
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", WAIT_TIMEOUT_S * SECOND_NS)
     with (tmp_path / "log").open("w") as log:
-        writer = BackgroundLogWriter(log, str)
+        writer = BackgroundLogWriter(log.fileno(), format_warning)
         for _ in range(100):
             writer.write(b"x\n")
         writer.finish()
@@ -81,9 +89,9 @@ def test_log_writer_finish_waits_for_pending_lines(tmp_path: Path, monkeypatch: 
 
 def test_log_writer_finish_times_out_on_blocked_reader(pipe: Pipe, monkeypatch: pytest.MonkeyPatch) -> None:
     """The line still arrives if the reader resumes in time."""
-    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", 10 * MILLISECOND_NS)
     pipe.fill()
-    writer = BackgroundLogWriter(pipe.inlet, "{} lost\n".format)
+    writer = BackgroundLogWriter(pipe.inlet.fileno(), format_warning)
     writer.write(b"last\n")
     writer.finish()
     assert pipe.lines(1) == [b"last"]
@@ -93,7 +101,7 @@ def test_lost_log_lines_are_reported_once_writing_works_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The disk is temporarily full. The report uses the log's format."""
-    monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", WAIT_TIMEOUT_S)
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", WAIT_TIMEOUT_S * SECOND_NS)
     with (tmp_path / "log").open("w") as log, Path("/dev/full").open("w") as full:
         log_descriptor = os.dup(log.fileno())
         handler = NonBlockingLogHandler(log, JsonLogFormatter())
@@ -107,3 +115,17 @@ def test_lost_log_lines_are_reported_once_writing_works_again(
         handler.close()
     messages = [json.loads(line)["message"] for line in (tmp_path / "log").read_text().splitlines()]
     assert messages == ["2 lines were lost: the log was not read, or could not be written", "it happened"]
+
+
+def test_non_blocking_descriptor_and_text_without_a_newline_lose_nothing(
+    pipe: Pipe, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A process that shares the descriptor can change its mode, and a flush can end within a line."""
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", 100 * MILLISECOND_NS)
+    pipe.fill()
+    os.set_blocking(pipe.inlet.fileno(), False)
+    writer = BackgroundLogWriter(pipe.inlet.fileno(), format_warning)
+    writer.write(b"fir")
+    writer.finish()
+    writer.write(b"st\nsecond\n")
+    assert pipe.lines(2) == [b"first", b"second"]

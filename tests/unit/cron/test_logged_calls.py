@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from leader.api.scheduler_call import START_PIPE_VARIABLE
-from leader.cron.container import container_log
-from leader.cron.container.container_log import MAX_QUEUED_BYTES, ContainerLog
+from leader.base import log_writer
+from leader.base.log_writer import MAX_QUEUED_BYTES
+from leader.cron.container.container_log import ContainerLog
 from leader.cron.container.logged_calls import MAX_LINE_BYTES, CallMonitor, LoggedCall
 from leader.cron.container.scheduler_context import SchedulerJobContext
 from leader.jobs.signal_pipe import SignalPipe
@@ -21,7 +22,7 @@ FOREVER_NS = 10**12
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     """Provide a function that runs a script as the job `a`, and returns the texts in the log."""
-    monkeypatch.setattr(container_log, "BLOCKED_AFTER_NS", FOREVER_NS)
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", FOREVER_NS)
 
     def run_script(script: str, stdin: str = "") -> list[bytes]:
         with (tmp_path / "log").open("wb") as file, SignalPipe({signal.SIGCHLD}) as signals:
@@ -32,7 +33,7 @@ def run(tmp_path, monkeypatch):
             monitor.calls[0].send_input(stdin)
             while monitor.calls:
                 monitor.poll(1000)
-            log.flush()
+            log.finish()
         lines = (tmp_path / "log").read_bytes().splitlines()
         assert all(line.startswith(b"a | ") and len(line) <= MAX_LINE_BYTES for line in lines)
         return [line[4:] for line in lines]
@@ -61,17 +62,17 @@ def test_long_input_and_output_without_line_breaks_lose_nothing(run):
 
 def test_slow_log_holds_output_back_and_blocked_log_counts_the_lost_lines(monkeypatch):
     """The count is written when the reader returns."""
-    monkeypatch.setattr(container_log, "BLOCKED_AFTER_NS", FOREVER_NS)
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", FOREVER_NS)
     reading, writing = os.pipe()
     log = ContainerLog(writing)
-    log.add_lines(b"kept\n" * MAX_QUEUED_BYTES)
+    log.write(b"kept\n" * MAX_QUEUED_BYTES)
     assert log.is_busy
     with monkeypatch.context() as later:
-        later.setattr(container_log, "BLOCKED_AFTER_NS", 0)
+        later.setattr(log_writer, "BLOCKED_AFTER_NS", 0)
         assert not log.is_busy
-        log.add_lines(b"dropped\n" * 7)
+        log.write(b"dropped\n" * 7)
     with os.fdopen(reading) as reader, ThreadPoolExecutor() as pool:
         content = pool.submit(reader.read)
-        log.flush()
+        log.finish()
         os.close(writing)
-    assert re.fullmatch(r"leader cron \| 7 lines lost.*\n", content.result().replace("kept\n", ""))
+    assert re.fullmatch(r"leader cron \| 7 lines were lost.*\n", content.result().replace("kept\n", ""))
