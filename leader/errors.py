@@ -122,3 +122,8 @@ class suppress:  # noqa: N801 - the standard library's name
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
         return isinstance(error, self._kinds)
+
+
+def shell_exit_code(code: int) -> int:
+    """Convert the `returncode` of a subprocess to the exit code that a shell would report."""
+    return code if code >= 0 else 128 - code

@@ -7,6 +7,8 @@ children, so they fork and leave a minimal init process as the parent. Source: p
 import os
 import signal
 
+from leader.errors import shell_exit_code
+
 FORWARDED_SIGNALS = frozenset(
     {
         signal.SIGTERM,
@@ -48,5 +50,4 @@ def _reap(child: int) -> int | None:
         if pid == 0:
             return None
         if pid == child:
-            code = os.waitstatus_to_exitcode(status)
-            return code if code >= 0 else 128 - code
+            return shell_exit_code(os.waitstatus_to_exitcode(status))

@@ -14,7 +14,7 @@ from leader.base.durations import MINUTE_MS, SECOND_MS, SECOND_NS
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
 from leader.cron.container.container_log import SCHEDULER_NAME, ContainerLog
-from leader.cron.container.logged_calls import CallMonitor, LoggedCall, describe_exit, shell_exit_code
+from leader.cron.container.logged_calls import CallMonitor, LoggedCall, describe_exit
 from leader.cron.container.scheduler_context import scheduler_job_context
 from leader.cron.container.scheduler_file import (
     SchedulerCrontab,
@@ -22,7 +22,7 @@ from leader.cron.container.scheduler_file import (
     publish_scheduler_crontab,
 )
 from leader.cron.time_zones import machine_zone
-from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
+from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused, shell_exit_code
 from leader.jobs.signal_pipe import SignalPipe
 from leader.model.gap import MAX_CALL_DELAY_MS
 from leader.model.schedule import TimeZone

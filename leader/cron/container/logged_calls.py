@@ -176,11 +176,6 @@ def describe_exit(code: int) -> str:
     return f"exit code {code}" if code >= 0 else f"signal {-code}"
 
 
-def shell_exit_code(code: int) -> int:
-    """Convert the `returncode` of a subprocess to the exit code that a shell would report."""
-    return code if code >= 0 else 128 - code
-
-
 def _open_pipe(own_ends: contextlib.ExitStack, child_ends: contextlib.ExitStack) -> tuple[int, int]:
     reading, writing = os.pipe()
     own_ends.callback(os.close, reading)

@@ -24,7 +24,7 @@ from typing import IO
 import psutil
 
 from leader.cron.container.container_log import ContainerLog
-from leader.cron.container.logged_calls import CallMonitor, LoggedCall, shell_exit_code
+from leader.cron.container.logged_calls import CallMonitor, LoggedCall
 from leader.cron.container.scheduler_context import scheduler_job_context
 from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.daemon import CRON_NAMES
@@ -33,7 +33,7 @@ from leader.cron.execution.mail import CronMail, cron_mail
 from leader.cron.execution.manual_run import run_line, shell_arguments, split_command
 from leader.cron.execution.pam import check_account
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
-from leader.errors import Refused
+from leader.errors import Refused, shell_exit_code
 from leader.jobs.signal_pipe import MAX_POLL_MS, TERMINATING_SIGNALS, SignalPipe
 
 
