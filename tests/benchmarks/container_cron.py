@@ -32,7 +32,7 @@ def main() -> int:
         ]
         report_row(f"{LINES} lines due together", OWN, figures, f"{len(MINUTES)} minutes")
         peak_mb = max(map(scheduler_peak_mb, group.replicas))
-        ratio = peak_mb / (leader.agent.memory_info().rss / 1e6)
+        ratio = peak_mb / peak_rss_mb(leader.agent.pid)
         figures = [Figure("RSS", peak_mb, "MB", most=MAX_MB), Figure("ratio", ratio, "times the agent")]
         report_row("the scheduler", OWN, figures, "with its init process")
         call_mb = sum(map(calls_mb, group.replicas)) / LINES
@@ -40,10 +40,15 @@ def main() -> int:
     return exit_code()
 
 
+def peak_rss_mb(pid: int) -> float:
+    """Return the highest resident memory of a process so far."""
+    peak_kib = re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]
+    return int(peak_kib) * 1024 / 1e6
+
+
 def scheduler_peak_mb(replica: Replica) -> float:
-    """Return the highest resident memory of the scheduler so far, plus that of the init process."""
-    peak_kib = re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{replica.scheduler.pid}/status").read_text())[1]
-    return (int(peak_kib) * 1024 + replica.init.memory_full_info().uss) / 1e6
+    """Return the scheduler's peak, plus the unshared memory of the init process."""
+    return peak_rss_mb(replica.scheduler.pid) + replica.init.memory_full_info().uss / 1e6
 
 
 def calls_mb(replica: Replica) -> float:
