@@ -9,13 +9,12 @@ import os
 import signal
 from collections.abc import Iterator
 
-from leader.cron.container.logged_calls import shell_exit_code
 from leader.cron.container.scheduler_context import SchedulerJobContext, scheduler_job_context
 from leader.cron.execution.job_context import JobContext, job_context
 from leader.cron.job_lines import LocalJobCrontabLine
 from leader.cron.parser import PERCENT
 from leader.cron.syntax import encode
-from leader.errors import Refused
+from leader.errors import Refused, shell_exit_code
 from leader.jobs.output_relay import JobOutputRelay
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS
 from leader.model.job_status import OutputTextDecoder
