@@ -10,7 +10,6 @@ from typing import Any, Generic, TypeVar
 
 from leader.base.files import read_limited, replace
 from leader.base.logs import log
-from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import run_in_thread
 
 StateT = TypeVar("StateT")
@@ -18,6 +17,27 @@ StateT = TypeVar("StateT")
 SAVE_INTERVAL_S = 1.0
 FLUSH_TIMEOUT_S = 0.5
 _DECODE_ERRORS = ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError
+
+
+class SaveFailureLog:
+    """Logs one warning for each series of failed writes, because a full disk fails every retry too."""
+
+    def __init__(self, subject: str) -> None:
+        """`subject` names the file in the warning."""
+        self._subject = subject
+        self._is_failing = False
+
+    def on_failure(self, error: OSError) -> None:
+        """Log the error, unless the previous write failed too."""
+        if not self._is_failing:
+            log.warning(
+                "%s cannot be saved (%s): free up space, or make it writable", self._subject, error.strerror
+            )
+        self._is_failing = True
+
+    def on_success(self) -> None:
+        """Note a successful write, so that the next failure is logged."""
+        self._is_failing = False
 
 
 class StateFile(Generic[StateT]):

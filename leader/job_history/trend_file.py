@@ -15,7 +15,7 @@ from pathlib import Path
 from leader.base.capacity import MAX_JOBS
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
-from leader.base.save_failure_log import SaveFailureLog
+from leader.base.state_file import SaveFailureLog
 from leader.job_history.daily_totals import DayTotals, JobDailyTotals
 from leader.job_history.records import decode_number, decode_run, encode_run, record_key
 from leader.model.runs import JobKey

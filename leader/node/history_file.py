@@ -16,9 +16,8 @@ from pathlib import Path
 
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
-from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import run_in_thread
-from leader.base.state_file import FLUSH_TIMEOUT_S
+from leader.base.state_file import FLUSH_TIMEOUT_S, SaveFailureLog
 
 FILE = "history.jsonl"
 WRITE_DELAY_S = 0.5

@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from leader.base.save_failure_log import SaveFailureLog
+from leader.base.state_file import SaveFailureLog
 
 
 def test_each_series_of_failed_writes_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
