@@ -25,9 +25,12 @@ class BackgroundLogWriter(io.BufferedIOBase):
 
     name = "<log>"
 
-    def __init__(self, descriptor: int, format_warning: Callable[[str], bytes]) -> None:
-        """Start the thread. `format_warning` turns the message about lost lines into a line of this log."""
-        self._descriptor = descriptor
+    def __init__(self, fileno: Callable[[], int], format_warning: Callable[[str], bytes]) -> None:
+        """Start the thread. `format_warning` turns the message about lost lines into a line of this log.
+
+        `fileno` is called for each write, so a stream without a descriptor only loses its lines.
+        """
+        self._fileno = fileno
         self._format_warning = format_warning
         self._queue = bytearray()
         """The pending lines, including those that are being written."""
@@ -95,9 +98,9 @@ class BackgroundLogWriter(io.BufferedIOBase):
     def _write_all(self, data: bytes) -> bool:
         while data:
             try:
-                data = data[os.write(self._descriptor, data) :]
+                data = data[os.write(self._fileno(), data) :]
             except BlockingIOError:  # another process has made the shared descriptor non-blocking
-                select.select([], [self._descriptor], [])
+                select.select([], [self._fileno()], [])
             except OSError:  # the disk is full, or the reader is gone
                 return False
         return True

@@ -127,7 +127,7 @@ class NonBlockingLogHandler(logging.StreamHandler[TextIO]):
             record = logging.LogRecord(log.name, logging.WARNING, __file__, 0, message, None, None)
             return f"{formatter.format(record)}\n".encode()
 
-        self._writer = BackgroundLogWriter(stream.fileno(), format_warning)
+        self._writer = BackgroundLogWriter(stream.fileno, format_warning)
         super().__init__(
             TextIOWrapper(self._writer, stream.encoding, "backslashreplace", line_buffering=True)
         )

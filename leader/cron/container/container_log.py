@@ -19,7 +19,7 @@ class ContainerLog(BackgroundLogWriter):
     """A log writer with back-pressure. Only `finish` blocks."""
 
     def __init__(self, descriptor: int = 1) -> None:
-        super().__init__(descriptor, partial(_format_message, SCHEDULER_NAME))
+        super().__init__(lambda: descriptor, partial(_format_message, SCHEDULER_NAME))
 
     @property
     def is_busy(self) -> bool:

@@ -68,7 +68,7 @@ def test_unread_log_lines_are_queued_and_overflow_is_counted(
     """Queued lines arrive in order, with the number of lost lines in their place."""
     monkeypatch.setattr(log_writer, "MAX_QUEUED_BYTES", 6)
     pipe.fill()
-    writer = BackgroundLogWriter(pipe.inlet.fileno(), format_warning)
+    writer = BackgroundLogWriter(pipe.inlet.fileno, format_warning)
     for number in range(8):
         writer.write(b"%d\n" % number)
     assert pipe.lines(4) == [b"0", b"1", b"2", b"5 lines were lost"]
@@ -80,7 +80,7 @@ def test_log_writer_finish_waits_for_pending_lines(tmp_path: Path, monkeypatch: 
     """All lines are in the file when it returns."""
     monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", WAIT_TIMEOUT_S * SECOND_NS)
     with (tmp_path / "log").open("w") as log:
-        writer = BackgroundLogWriter(log.fileno(), format_warning)
+        writer = BackgroundLogWriter(log.fileno, format_warning)
         for _ in range(100):
             writer.write(b"x\n")
         writer.finish()
@@ -91,7 +91,7 @@ def test_log_writer_finish_times_out_on_blocked_reader(pipe: Pipe, monkeypatch: 
     """The line still arrives if the reader resumes in time."""
     monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", 10 * MILLISECOND_NS)
     pipe.fill()
-    writer = BackgroundLogWriter(pipe.inlet.fileno(), format_warning)
+    writer = BackgroundLogWriter(pipe.inlet.fileno, format_warning)
     writer.write(b"last\n")
     writer.finish()
     assert pipe.lines(1) == [b"last"]
@@ -124,7 +124,7 @@ def test_non_blocking_descriptor_and_text_without_a_newline_lose_nothing(
     monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", 100 * MILLISECOND_NS)
     pipe.fill()
     os.set_blocking(pipe.inlet.fileno(), False)
-    writer = BackgroundLogWriter(pipe.inlet.fileno(), format_warning)
+    writer = BackgroundLogWriter(pipe.inlet.fileno, format_warning)
     writer.write(b"fir")
     writer.finish()
     writer.write(b"st\nsecond\n")
