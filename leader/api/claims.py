@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     SocketFactory = Callable[[], _socket.socket]
 
 RequestFields = dict[str, object]
-"""Fields of a request body: strings, numbers and booleans."""
+"""Fields of a request body: strings, numbers, booleans and dictionaries of these."""
 Headers = dict[str, str]
 """Response headers, with lower-case names."""
 
@@ -115,7 +115,7 @@ class JobInvocation:
         """
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **payload}
-        body = "{" + ",".join(f'"{name}":{_literal(value)}' for name, value in content.items()) + "}"
+        body = _literal(content)
         return build_request("POST", f"/v1/jobs/{self.job}/{action}", body.encode())
 
     def parse_claim_response(self, head: bytes) -> Headers:
@@ -157,10 +157,12 @@ def validate_name(name: object, label: str) -> str:
 
 
 def _literal(value: object) -> str:
-    """Encode a boolean, number or string as JSON.
+    """Encode a boolean, number, string or dictionary as JSON.
 
     Strings are not escaped, so the caller must not pass quotes, backslashes or control characters.
     """
+    if isinstance(value, dict):
+        return "{" + ",".join(f'"{name}":{_literal(item)}' for name, item in value.items()) + "}"
     if isinstance(value, bool):
         return "true" if value else "false"
     return f'"{value}"' if isinstance(value, str) else str(value)

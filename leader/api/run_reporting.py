@@ -21,6 +21,7 @@ from leader.api.claims import (
     send_blocking,
     sleep_blocking,
 )
+from leader.api.job_settings import ALERT_AFTER, DEFAULT_SETTINGS
 from leader.base.clock import now_ns
 from leader.base.durations import DAY_S, HOUR_MS, MILLISECOND_NS, SECOND_NS
 from leader.errors import (
@@ -66,8 +67,7 @@ class JobRunReportBuilder:
         """The `StopCause` that is reported if the run ends as stopped."""
         self.time_limit_ms = 0
         """The time limit that the run has exceeded, if any."""
-        self.alert_after = 1
-        """How many runs in a row must fail before that is a problem."""
+        self.settings = DEFAULT_SETTINGS
         self.needs_majority = True
         """Whether the result is resent until a majority has stored it, or only until the agent has it."""
         self.retry_in_background = self._retry_in_thread
@@ -94,11 +94,12 @@ class JobRunReportBuilder:
             "code": code,
             "duration_ms": duration_ms,
             "term": self._term,
+            "settings": self.settings.fields,
         }
         if state == "stopped":  # an older agent ignores these fields
             payload |= {"stop_cause": self.stop_cause, "time_limit_ms": self.time_limit_ms}
-        if self.alert_after > 1:  # likewise
-            payload["alert_after"] = self.alert_after
+        if self.settings[ALERT_AFTER] > 1:  # an agent of 0.6 reads it only here
+            payload["alert_after"] = self.settings[ALERT_AFTER]
         if self.output is not None and state != "done":
             from binascii import b2a_base64  # noqa: PLC0415 - only failed runs need it
 

@@ -10,12 +10,14 @@ from functools import partial
 from secrets import token_hex
 from typing import Protocol
 
+from leader.api.job_settings import JobSettings
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_MS, format_duration
 from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
 from leader.claims.coordinator import JobCoordinator
+from leader.claims.request_settings import parse_settings
 from leader.claims.responses import claim_response, conflict_response, job_error_response, with_flag
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.config.model import Config
@@ -90,7 +92,9 @@ class RunStopRequests(Protocol):
     def clear_requested_stop(self, run: RunRecord) -> asyncio.Event | None:
         """Clear a run that was stopped on request; the event is set once that is stored."""
 
-    def record_result_details(self, run: RunRecord, cause: str, time_limit_ms: int, alert_after: int) -> None:
+    def record_result_details(
+        self, run: RunRecord, cause: str, time_limit_ms: int, settings: JobSettings
+    ) -> None:
         """Share with all nodes why a run was stopped, and whether its failure is tolerated."""
 
     def record_unsaved_start(self, key: JobKey, nonce: str) -> None:
@@ -362,11 +366,11 @@ class ClaimRoutes:
         ended, output = self._parse_run(job, body, state), body.binary("output", MAX_REPORTED_OUTPUT_BYTES)
         truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
         cause, time_limit_ms = _parse_stop_cause(body), body.number("time_limit_ms", 0)
-        alert_after = body.number("alert_after", 1)
+        settings = parse_settings(body)
 
         def record() -> asyncio.Event:
             # The details are sent first, because alerts depend on them. The result does not wait for them.
-            self._callbacks.stop_requests.record_result_details(ended, cause, time_limit_ms, alert_after)
+            self._callbacks.stop_requests.record_result_details(ended, cause, time_limit_ms, settings)
             written = self._jobs.runs.report_end(ended)
             if body.has("output") and peer is not None:
                 self._callbacks.store_output(ended, output[-MAX_OUTPUT_BYTES:], peer, truncated=truncated)

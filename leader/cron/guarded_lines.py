@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import dropwhile, pairwise
 
+from leader.api.job_settings import GAP, OVERLAP, JobSettings
 from leader.base.immutable import immutable
 from leader.base.shell_parser import (
     ShellCommandList,
@@ -20,7 +21,6 @@ from leader.base.shell_parser import (
     parse,
     unquote,
 )
-from leader.jobs.options import GAP, OVERLAP, retry_delays_ms
 
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (
@@ -77,9 +77,14 @@ class LeaderCommandArguments:
     """The full path of the shell that `leader-once` gives the line to."""
 
     @property
+    def settings(self) -> JobSettings:
+        """The settings of a valid job."""
+        return JobSettings.from_options(self.values)
+
+    @property
     def skips_overlapping_runs(self) -> bool:
         """Whether a valid job skips a run while its previous one is active."""
-        return bool(OVERLAP.from_options(self.values))
+        return OVERLAP.from_options(self.values) == "skip"
 
     @property
     def gap_ms(self) -> int:
@@ -89,7 +94,7 @@ class LeaderCommandArguments:
     @property
     def retry_delays_ms(self) -> list[int]:
         """The delay before each retry of a valid job."""
-        return retry_delays_ms(self.values)
+        return self.settings.retry_delays_ms
 
 
 CallResolver = Callable[[str, Sequence[str]], LeaderCommandArguments]

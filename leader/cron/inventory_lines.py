@@ -16,7 +16,7 @@ from leader.cron.time_zones import named_zone
 from leader.errors import UsageError
 from leader.jobs import once
 from leader.jobs.line_name import job_name_for_line
-from leader.jobs.options import CATCH_UP, parse_arguments
+from leader.jobs.options import parse_arguments
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.schedule import Schedule, TimeZone
@@ -181,7 +181,7 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
             socket,
             cron.supports_shell,
             line.job.gap_ms,
-            catch_up_ms=CATCH_UP.from_options(line.job.values),
+            catch_up_ms=line.job.settings.max_late_ms,
         )
     elif not line.calls:
         raise UnresolvableCronLineError
@@ -194,7 +194,7 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
         is_first = line.job is None and _is_first_command(line.script, call)
         if call.name == "once":
             job = (*call.parsed.names, "")[0]
-            catch_up_ms = CATCH_UP.from_options(call.parsed.values)
+            catch_up_ms = call.parsed.settings.max_late_ms
             yield _CronLineGuardSettings(
                 CronGuardCommand.ONCE, job, call.election, socket, is_first, call.parsed.gap_ms, catch_up_ms
             )

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
+from leader.api.job_settings import JOB_SETTINGS
 from leader.base.immutable import immutable
 from leader.base.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
 from leader.cron.container.scheduler_file import SchedulerCrontab
@@ -34,7 +35,6 @@ from leader.cron.syntax import (
 )
 from leader.jobs.crontab_shell import FROM_CRONTAB
 from leader.jobs.line_name import leading_assignments
-from leader.jobs.options import JOB_SETTINGS
 
 USER = re.compile(r"[a-z_][a-z0-9_.-]*+", re.IGNORECASE)
 ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")

@@ -25,7 +25,6 @@ from leader.doctor.cron_problem import (
     WARNING,
     CrontabProblem,
 )
-from leader.jobs.options import CATCH_UP
 
 HIDDEN_FAILURE = "if it fails, the run is still recorded as done, and no alert is sent"
 IDLE_SUCCESS = "a false test counts as a success and ends the alert of a failed run"
@@ -208,7 +207,7 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = f"if you accept that {IDLE_SUCCESS}, "
             remedy += "" if edits else "write: TEST || exit 0; COMMAND"
             can_test_first = fixes and not job.error and not crontab.host.scheduler
-            if can_test_first and not CATCH_UP.from_options(job.values):
+            if can_test_first and not job.settings.max_late_ms:
                 remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
             severity = WARNING if fixes else INFO
             yield CrontabProblem(

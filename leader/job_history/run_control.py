@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from leader.api.job_settings import ALERT_AFTER, DEFAULT_SETTINGS, JobSettings
 from leader.base.event_bus import EventListener
 from leader.base.validators import require_int, require_name, require_names
 from leader.job_history.records import record_key
@@ -150,9 +151,9 @@ class JobRunControl:
         self._put_details(key, self.find_details(key, nonce)._replace(survived_kill=True))
 
     def record_result_details(
-        self, run: RunRecord, cause: str, time_limit_ms: int, alert_after: int = 1
+        self, run: RunRecord, cause: str, time_limit_ms: int, settings: JobSettings = DEFAULT_SETTINGS
     ) -> None:
-        """Record the `StopCause` of a stopped run, and whether a failure is below `alert_after`.
+        """Record the `StopCause` of a stopped run, and whether a failure is below `LEADER_ALERT_AFTER`.
 
         The obvious way is to store the threshold, and to count the failures whenever problems are listed.
         But later runs push the first failures out of the history, and a series that had reached its
@@ -165,6 +166,7 @@ class JobRunControl:
         details = stored = self.find_details(key, run.nonce)
         if run.state is RunState.STOPPED and cause:
             details = details._replace(stop_cause=cause, time_limit_ms=time_limit_ms)
+        alert_after = settings[ALERT_AFTER]
         if alert_after > 1 and (run.state is RunState.FAILED or details.stop_cause == StopCause.TIME_LIMIT):
             failures = self._history.get(key).failures_in_a_row(JobHistoryEntry.from_record(run))
             if failures is not None and failures < alert_after:

@@ -6,6 +6,7 @@
 import os
 
 from leader.api.claims import SERVER_ERROR, Headers, JobInvocation, RequestFields, exchange, read_head
+from leader.api.job_settings import MAX_RUN, JobSettings
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.api.run_reporting import (
     JobRunLivenessConnection,
@@ -50,9 +51,7 @@ class JobRunOptions:
     """The prefix of messages."""
     stdout_may_be_data: bool
     """Whether the line can redirect the guard itself, as in `leader once dump -- pg_dump | gzip`."""
-    max_run_ms: int
-    retry_delays_ms: list[int]
-    alert_after: int
+    settings: JobSettings
     stops_on_loss: bool
     is_forced: bool
 
@@ -92,7 +91,7 @@ class ClaimedJobRun:
         self._environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
         self._report = JobRunReportBuilder(call, self._term)
         self._report.retry_in_background = retry_report_in_background
-        self._report.alert_after = options.alert_after
+        self._report.settings = options.settings
         self._report.needs_majority = not options.is_forced
         self._connection = JobRunLivenessConnection(self._report)
 
@@ -204,9 +203,8 @@ class ClaimedJobRun:
 
     def _report_stop(self, cause: str, code: int = STOPPED_EXIT_CODE) -> None:
         self._report.stop_cause = cause
-        # A limit that was not reached can be too large for the agent, which would reject the result.
         if cause == StopCause.TIME_LIMIT:
-            self._report.time_limit_ms = self._options.max_run_ms
+            self._report.time_limit_ms = self._options.settings[MAX_RUN]
         report_end(self._report, "stopped", code)
 
     def _request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
@@ -281,8 +279,8 @@ def create_policy(
             lease.close_guard()
             return None
         policy = lease.create_policy(guard.lease_ms)
-    if options.max_run_ms:
-        policy.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
+    if options.settings[MAX_RUN]:
+        policy.ends_by_ns = now_ns() + options.settings[MAX_RUN] * MILLISECOND_NS
     return policy, lease
 
 

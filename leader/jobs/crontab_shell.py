@@ -11,6 +11,7 @@ import os
 import pwd
 import stat
 
+from leader.api.job_settings import GAP, JOB_SETTINGS
 from leader.api.scheduler_call import START_PIPE_VARIABLE
 from leader.base import clock
 from leader.base.paths import client_socket
@@ -18,7 +19,7 @@ from leader.errors import LeaderError, Refused, UsageError, suppress
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
 from leader.jobs.once import exit_code_for, once
-from leader.jobs.options import GAP, JOB_SETTINGS, ParsedArguments
+from leader.jobs.options import ParsedArguments
 from leader.jobs.start import SHELL, exec_or_report, open_standard_streams, print_error, shell_argv
 from leader.model.gap import max_wait_ms
 

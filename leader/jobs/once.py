@@ -17,6 +17,7 @@ from leader.api.claims import (
     claim_tick,
     is_claim_granted,
 )
+from leader.api.job_settings import GAP, JOB_SETTINGS, OVERLAP, JobSettings
 from leader.api.scheduler_call import SchedulerCall
 from leader.base.clock import now_ns, utc_iso
 from leader.base.durations import format_duration
@@ -25,17 +26,7 @@ from leader.base.sanitize import name_argument, printable
 from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, UsageError, suppress
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.claimed_run import UNDECIDED, ClaimedJobRun, JobRunOptions
-from leader.jobs.options import (
-    ALERT_AFTER,
-    CATCH_UP,
-    GAP,
-    JOB_SETTINGS,
-    MAX_RUN,
-    OVERLAP,
-    ParsedArguments,
-    parse_job_arguments,
-    retry_delays_ms,
-)
+from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.start import (
     NOT_FOUND,
     callers_shell,
@@ -78,24 +69,23 @@ class OnceCommandOptions(JobRunOptions):
         self.program = program
         self.stdout_may_be_data = program == PROGRAM
         self.gap_ms, self.wait_ms = parse_gap_and_wait(args)
-        self.max_run_ms = MAX_RUN.from_options(args.values)
-        self.retry_delays_ms = retry_delays_ms(args.values)
+        self.settings = settings = JobSettings.from_options(args.values)
         # The calling shell opens a redirection once, so `-- pg_dump > file` would join the dumps.
-        if self.retry_delays_ms and program == PROGRAM and "-c" not in args.values:
+        if settings.retry_delays_ms and program == PROGRAM and "-c" not in args.values:
             raise UsageError(
                 "--retries needs -c, so that each attempt opens its redirections again, as in: "
                 "-c 'pg_dump shop > shop.sql'"
             )
-        self.catch_up_ms = CATCH_UP.from_options(args.values)
-        self.alert_after = ALERT_AFTER.from_options(args.values)
         self.skipped_exit = args.exit_code("--skipped-exit", 0)
         self.stops_on_loss = "--stop-on-loss" in args.values
         self.is_forced = "--force" in args.values
         self.is_manual = self.is_forced or "--manual" in args.values
         self.claim_options: RequestFields = {
-            "overlap": "skip" if OVERLAP.from_options(args.values) else "allow",
+            "settings": settings.fields,
+            # The library and older agents have these two fields instead.
+            "overlap": "skip" if settings[OVERLAP] == "skip" else "allow",
+            "no_catch_up": not settings.max_late_ms,
             "rerun_interrupted": "--rerun-interrupted" in args.values,
-            "no_catch_up": not self.catch_up_ms,
             "sends_output": True,
         }
         if self.is_forced:
@@ -175,7 +165,7 @@ def load_run_class(options: OnceCommandOptions) -> type[ClaimedJobRun]:
     """
     if options.stops_on_loss:
         import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
-    if options.retry_delays_ms:
+    if options.settings.retry_delays_ms:
         from leader.jobs.retries import RetriedJobRun  # noqa: PLC0415 - likewise
 
         return RetriedJobRun

@@ -1,113 +1,14 @@
-"""The options of the job commands: a minimal parser, and the options that are also crontab settings.
+"""A minimal parser for the options of the job commands. `api/job_settings.py` declares the job settings.
 
 Loading the full CLI parser takes longer than starting a job. For the same reason this package avoids
 dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `signal` without the enums, and
 `_collections_abc`, which is `collections.abc` without `collections`.
 """
 
-from _collections_abc import Callable, Mapping
-
-from leader.base.durations import DAY_MS, HOUR_MS, format_duration, parse_duration_ms
+from leader.base.durations import parse_duration_ms
 from leader.errors import UsageError
-from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 
 MAX_EXIT_CODE = 254
-MAX_RETRIES = 100
-MAX_ALERT_AFTER = 10
-"""The number of results that a job's history keeps, and so can count."""
-MAX_RETRY_DELAY_MS = HOUR_MS
-MAX_CATCH_UP_MS = 31 * DAY_MS
-
-
-class JobSetting:
-    """A job setting that is both a crontab variable of `leader-once` and an option of `leader once`.
-
-    The guard, the scanner and the doctor all read it through this class, so they accept the same values.
-    `parse` converts a value, or raises ValueError. An absent or empty value selects `default`.
-    """
-
-    def __init__(self, variable: str, option: str, parse: "Callable[[str], int]", default: int = 0) -> None:
-        self.variable, self.option, self.default = variable, option, default
-        self._parse = parse
-
-    def from_options(self, values: "Mapping[str, str]") -> int:
-        """Return the setting's value, given the options of `leader once`.
-
-        Raises:
-            UsageError: the value is invalid.
-        """
-        return self.parse(values.get(self.option, ""), self.option)
-
-    def parse(self, text: str, source: str) -> int:
-        """Convert a value; `source` is the variable or option that an error message names.
-
-        Raises:
-            UsageError: the value is invalid.
-        """
-        try:
-            return self._parse(text.strip()) if text.strip() else self.default
-        except ValueError as error:
-            raise UsageError(f"{source}: {error}") from None
-
-
-def _parse_overlap(text: str) -> bool:
-    if text.lower() not in ("allow", "skip"):
-        raise ValueError(f"{text!r} is unknown: use allow or skip")
-    return text.lower() == "skip"
-
-
-def _parse_max_run(text: str) -> int:
-    milliseconds = parse_duration_ms(text)
-    if not milliseconds:  # it could mean "no limit" or "stop at once"
-        raise ValueError('the limit must be longer than 0: for no limit, use the empty value ""')
-    return milliseconds
-
-
-def _number_parser(minimum: int, maximum: int) -> "Callable[[str], int]":
-    def parse(text: str) -> int:
-        digits = text.lstrip("0") or "0"
-        if digits not in map(str, range(minimum, maximum + 1)):
-            raise ValueError(f"{text!r} is not a number from {minimum} to {maximum}")
-        return int(digits)
-
-    return parse
-
-
-def _duration_parser(max_ms: int) -> "Callable[[str], int]":
-    def parse(text: str) -> int:
-        milliseconds = parse_duration_ms(text)
-        if milliseconds > max_ms:
-            raise ValueError(f"{text!r} is too long: use at most {format_duration(max_ms)}")
-        return milliseconds
-
-    return parse
-
-
-OVERLAP = JobSetting("LEADER_OVERLAP", "--overlap", _parse_overlap)
-"""True if a run is skipped while the previous one is active."""
-MAX_RUN = JobSetting("LEADER_MAX_RUN", "--max-run", _parse_max_run)
-"""The time limit of each attempt in milliseconds; 0 means none."""
-RETRIES = JobSetting("LEADER_RETRIES", "--retries", _number_parser(0, MAX_RETRIES))
-"""The maximum number of attempts after the first."""
-RETRY_DELAY = JobSetting("LEADER_RETRY_DELAY", "--retry-delay", _duration_parser(MAX_RETRY_DELAY_MS), 30_000)
-"""The delay before the first retry in milliseconds."""
-CATCH_UP = JobSetting("LEADER_CATCH_UP", "--catch-up", _duration_parser(MAX_CATCH_UP_MS))
-"""How late a missed run may start, in milliseconds; 0 means never."""
-GAP = JobSetting("LEADER_GAP", "--gap", _duration_parser(MAX_GAP_MS), DEFAULT_GAP_MS)
-"""The time in milliseconds within which calls count as one run."""
-ALERT_AFTER = JobSetting("LEADER_ALERT_AFTER", "--alert-after", _number_parser(1, MAX_ALERT_AFTER), 1)
-"""How many runs in a row must fail before that is a problem."""
-JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP, GAP, ALERT_AFTER)
-
-
-def retry_delays_ms(values: "Mapping[str, str]") -> list[int]:
-    """Return the delay before each retry, given the options of `leader once`.
-
-    Raises:
-        UsageError: a value is invalid.
-    """
-    first_ms = RETRY_DELAY.from_options(values)
-    return [min(first_ms << index, MAX_RETRY_DELAY_MS) for index in range(RETRIES.from_options(values))]
 
 
 class ParsedArguments:

@@ -44,7 +44,7 @@ class RetriedJobRun(ClaimedJobRun):
         with SignalPipe({*FORWARDED} - self._ignored_signals) as signals:
             self._environment["LEADER_ATTEMPT"] = "1"
             attempt = self._run_attempt(signals)
-            for number, delay_ms in enumerate(self._options.retry_delays_ms, start=2):
+            for number, delay_ms in enumerate(self._options.settings.retry_delays_ms, start=2):
                 if attempt is None or not has_failed(attempt):
                     break
                 reason = self._local_denial_reason(attempt, standard_input)

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from leader.api.job_settings import MAX_RETRIES
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS
@@ -16,7 +17,6 @@ from leader.base.sanitize import printable
 from leader.base.scheduling import run_in_thread
 from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
 from leader.config.model import Config
-from leader.jobs.options import MAX_RETRIES
 from leader.model.job_history import JobHistory
 from leader.model.output_chunks import MAX_UPLOAD_PAUSE_S, UPLOAD_TIMEOUT_S
 from leader.model.output_deletions import OutputDeletions, is_output_deleted

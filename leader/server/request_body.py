@@ -71,6 +71,14 @@ class JsonRequestBody:
                 return data
         raise BadRequestError(f"{name} must be a string in base64, of at most {max_bytes} bytes")
 
+    def nested(self, name: str) -> "JsonRequestBody":
+        """Return a field that is an object itself, and defaults to an empty one."""
+        value, nested = self._content.get(name, {}), JsonRequestBody(b"")
+        if not isinstance(value, dict):
+            raise BadRequestError(f"{name} must be a JSON object")
+        nested._content = value
+        return nested
+
     def has(self, name: str) -> bool:
         """Return whether a field is present and not null."""
         return self._content.get(name) is not None

@@ -5,11 +5,11 @@ from base64 import b64decode
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from leader.api.job_settings import MAX_RETRIES
 from leader.base import clock
 from leader.base.durations import SECOND_NS
 from leader.base.validators import require_int
 from leader.errors import AgentUnreachable, Refused
-from leader.jobs.options import MAX_RETRIES
 from leader.model.job_status import OutputTextDecoder
 from leader.model.output_chunks import LOG_HEAD_BYTES, LOG_TAIL_BYTES
 from leader.model.run_log import OutputPage, OutputState

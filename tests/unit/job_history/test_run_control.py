@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.api.job_settings import ALERT_AFTER, JobSettings
 from leader.base.clock import wall_ms
 from leader.base.event_bus import AgentEvent
 from leader.base.sanitize import MAX_NAME_LENGTH
@@ -178,6 +179,6 @@ async def test_failure_is_tolerated_only_below_its_threshold(alert_after: int, r
         state, cause = RESULTS[letter.upper()]
         run = replace(RUN, nonce=str(number), state=state, tick_ms=RUN.tick_ms + (number - 60) * 60_000)
         for _ in range(2):
-            control.record_result_details(run, cause, 0, alert_after)
+            control.record_result_details(run, cause, 0, JobSettings({ALERT_AFTER: alert_after}))
             history.record(run, gap_ms=45_000)
             assert control.find_details(KEY, run.nonce).is_tolerated == letter.islower(), number

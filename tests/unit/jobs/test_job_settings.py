@@ -4,8 +4,7 @@ import shlex
 
 import pytest
 
-from leader.cron.resolve import resolve_call, resolve_line
-from leader.jobs.options import (
+from leader.api.job_settings import (
     ALERT_AFTER,
     CATCH_UP,
     GAP,
@@ -14,8 +13,9 @@ from leader.jobs.options import (
     RETRIES,
     RETRY_DELAY,
     JobSetting,
-    retry_delays_ms,
+    JobSettings,
 )
+from leader.cron.resolve import resolve_call, resolve_line
 from leader.model.runs import MAX_STORED_RUNS
 
 
@@ -28,9 +28,9 @@ def restore_shell_variable(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("setting", "text", "expected"),
     [
-        (OVERLAP, "Skip", True),
-        (OVERLAP, "ALLOW", False),
-        (OVERLAP, "", False),
+        (OVERLAP, "Skip", "skip"),
+        (OVERLAP, "ALLOW", "allow"),
+        (OVERLAP, "", "allow"),
         (MAX_RUN, "4 min", 240_000),
         (MAX_RUN, "1w", 604_800_000),
         (MAX_RUN, "", 0),
@@ -88,9 +88,13 @@ def test_variable_and_option_refuse_same_value(setting: JobSetting, text: str) -
 
 def test_retry_delay_doubles_up_to_one_hour() -> None:
     """There is one delay for each retry."""
-    assert retry_delays_ms({}) == []
-    assert retry_delays_ms({"--retries": "3"}) == [30_000, 60_000, 120_000]
-    assert retry_delays_ms({"--retries": "3", "--retry-delay": "20m"}) == [1_200_000, 2_400_000, 3_600_000]
+    assert JobSettings.from_options({}).retry_delays_ms == []
+    assert JobSettings.from_options({"--retries": "3"}).retry_delays_ms == [30_000, 60_000, 120_000]
+    assert JobSettings.from_options({"--retries": "3", "--retry-delay": "20m"}).retry_delays_ms == [
+        1_200_000,
+        2_400_000,
+        3_600_000,
+    ]
 
 
 def test_retries_option_needs_shell_line() -> None:
