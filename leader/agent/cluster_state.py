@@ -69,6 +69,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         disables={(job, election): disable for (job, _, election), disable in disables if disable},
         removed_jobs=jobs.removed_jobs,
         run_details=jobs.run_control.find_details,
+        run_ticket=jobs.history.tickets.get,
         has_output=jobs.has_output,
         late_run_forecast=cache(features.late_run_forecast),
         line_fingerprint=fingerprint,

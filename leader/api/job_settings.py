@@ -5,6 +5,7 @@ CONTRIBUTING.md lists the steps for a further setting. Every guard loads this mo
 """
 
 from leader.base.durations import DAY_MS, HOUR_MS, format_duration, parse_duration_ms
+from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.errors import UsageError
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 
@@ -22,6 +23,7 @@ MAX_ALERT_AFTER = 10
 """The number of results that a job's history keeps, and so can count."""
 MAX_RETRY_DELAY_MS = HOUR_MS
 MAX_CATCH_UP_MS = 31 * DAY_MS
+MAX_PARENTS = 10
 FOREVER_MS = 36_500 * DAY_MS
 """Stands for any longer time, which the agent could not store."""
 
@@ -62,8 +64,8 @@ class JobSetting(Generic[Value]):
 
 
 def _parse_overlap(text: str) -> str:
-    if text.lower() not in ("allow", "skip"):
-        raise ValueError(f"{text!r} is unknown: use allow or skip")
+    if text.lower() not in ("allow", "skip", "wait"):
+        raise ValueError(f"{text!r} is unknown: use allow, skip or wait")
     return text.lower()
 
 
@@ -72,6 +74,36 @@ def _parse_max_run(text: str) -> int:
     if not milliseconds:  # it could mean "no limit" or "stop at once"
         raise ValueError('the limit must be longer than 0: for no limit, use the empty value ""')
     return min(milliseconds, FOREVER_MS)
+
+
+def _parse_slow_after(text: str) -> int:
+    milliseconds = FOREVER_MS if text.lower() == "never" else parse_duration_ms(text)
+    if not milliseconds:
+        raise ValueError("the time must be longer than 0: for no alert, use never")
+    return min(milliseconds, FOREVER_MS)
+
+
+def _parse_lock(text: str) -> str:
+    if "," in text:
+        raise ValueError("a job can have only one lock: give all jobs that must not overlap the same one")
+    return _parse_name(text)
+
+
+def _parse_parents(text: str) -> str:
+    names = text.split(",", MAX_PARENTS)
+    if len(names) > MAX_PARENTS:
+        raise ValueError(f"a job can wait for at most {MAX_PARENTS} others")
+    if any(len(name.split()) != 1 for name in names):
+        raise ValueError(
+            f"{text!r} is not a list of jobs: put one comma between two names, as in dump,export"
+        )
+    return ",".join(dict.fromkeys(_parse_name(name.strip()) for name in names))
+
+
+def _parse_name(text: str) -> str:
+    if not is_valid_name(text):
+        raise ValueError(f"{text!r} cannot be a name: use {NAME_RULE}")
+    return text
 
 
 def _number_parser(minimum: int, maximum: int) -> "Callable[[str], int]":
@@ -108,6 +140,14 @@ GAP = JobSetting("gap_ms", _duration_parser(MAX_GAP_MS), DEFAULT_GAP_MS)
 """The time within which calls count as one run."""
 ALERT_AFTER = JobSetting("alert_after", _number_parser(1, MAX_ALERT_AFTER), 1)
 """How many runs in a row must fail before that is a problem."""
+SLOW_AFTER = JobSetting("slow_after_ms", _parse_slow_after, 0)
+"""How long after its call an unfinished run is a problem; 0 leaves that to the job's history."""
+RERUN = JobSetting("rerun_ms", _duration_parser(MAX_CATCH_UP_MS), 0)
+"""Like `CATCH_UP`, but an interrupted run also counts as missed."""
+NEEDS = JobSetting("needs", _parse_parents, "")
+"""The jobs that must succeed first, separated by commas. They are the job's *parents*."""
+LOCK = JobSetting("lock", _parse_lock, "")
+"""The name of a lock that only one run in the cluster holds at a time."""
 
 JOB_SETTINGS: "tuple[JobSetting[Any], ...]" = tuple(
     value for value in globals().values() if isinstance(value, JobSetting)
@@ -143,7 +183,17 @@ class JobSettings:
     @property
     def max_late_ms(self) -> int:
         """How late the launcher may start a run; 0 means never."""
-        return self[CATCH_UP]
+        return self[RERUN] or self[CATCH_UP]
+
+    @property
+    def parents(self) -> list[str]:
+        """The jobs that must succeed first."""
+        return self[NEEDS].split(",") if self[NEEDS] else []
+
+    @property
+    def has_lock(self) -> bool:
+        """Whether a run takes a lock. `LEADER_OVERLAP=wait` is a lock that no other job shares."""
+        return bool(self[LOCK]) or self[OVERLAP] == "wait"
 
 
 DEFAULT_SETTINGS = JobSettings({})

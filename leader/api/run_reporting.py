@@ -68,6 +68,8 @@ class JobRunReportBuilder:
         self.time_limit_ms = 0
         """The time limit that the run has exceeded, if any."""
         self.settings = DEFAULT_SETTINGS
+        self.is_waiting = False
+        """Whether the command has yet to get its turn."""
         self.needs_majority = True
         """Whether the result is resent until a majority has stored it, or only until the agent has it."""
         self.retry_in_background = self._retry_in_thread
@@ -85,7 +87,8 @@ class JobRunReportBuilder:
 
         The agent regards the job as running while the connection that sent this request stays open.
         """
-        return self._call.request("run", {"term": self._term})
+        fields = {"term": self._term, "settings": self.settings.fields, "waiting": self.is_waiting}
+        return self._call.request("run", fields)
 
     def build_end_request(self, state: str, code: int, duration_ms: int) -> bytes:
         """Encode the request that reports the run's result and duration."""

@@ -10,7 +10,7 @@ from functools import partial
 from secrets import token_hex
 from typing import Protocol
 
-from leader.api.job_settings import JobSettings
+from leader.api.job_settings import RERUN, JobSettings
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_MS, format_duration
 from leader.base.event_bus import EventListener
@@ -96,6 +96,9 @@ class RunStopRequests(Protocol):
         self, run: RunRecord, cause: str, time_limit_ms: int, settings: JobSettings
     ) -> None:
         """Share with all nodes why a run was stopped, and whether its failure is tolerated."""
+
+    def open_ticket(self, run: RunRecord, settings: JobSettings, *, is_waiting: bool) -> None:
+        """Share with all nodes that a run waits, and the settings that they need."""
 
     def record_unsaved_start(self, key: JobKey, nonce: str) -> None:
         """Share with all nodes that a claimed run was refused, because its start could not be saved."""
@@ -248,6 +251,7 @@ class ClaimRoutes:
             called_at=_called_at(body),
             by_hand=by_hand,
             has_catch_up=not body.flag("no_catch_up"),
+            has_rerun=parse_settings(body)[RERUN] > 0,
         )
 
     async def _await_decision(self, request: JobClaimRequest, sender: PeerCredentials | None) -> HttpResponse:
@@ -329,6 +333,7 @@ class ClaimRoutes:
         """
         found = self._parse_run(job, body, RunState.RUNNING)
         stop_requests = self._callbacks.stop_requests
+        stop_requests.open_ticket(found, parse_settings(body), is_waiting=body.flag("waiting"))
 
         def subscribe(listener: EventListener) -> Unsubscribe:
             disconnect, unsubscribe = self._jobs.runs.connect(found), stop_requests.subscribe(found, listener)

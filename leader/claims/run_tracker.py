@@ -230,6 +230,11 @@ class JobRunTracker:
         has_majority = self._voters.spare_votes(self._cluster.responding()) >= 0
         return self._returns.sample(self._cluster.alive(), clock.now_ns(), has_majority=has_majority)
 
+    def silent_for_ns(self, node: str) -> int:
+        """Return for how long this agent has seen a node absent, while it could have heard from it."""
+        self.sample_returned_nodes()
+        return self._returns.silent_for_ns(node)
+
     def _check_runs(self) -> None:
         """Mark the runs whose process is gone as interrupted."""
         now = clock.now_ns()

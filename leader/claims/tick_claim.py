@@ -90,6 +90,10 @@ class JobClaimRequest:
     """For a late call, the term in which this node has checked that no start can have been lost."""
     has_catch_up: bool = True
     """Whether the call has `LEADER_CATCH_UP` or `--catch-up`. An older guard does not say, so it may."""
+    has_rerun: bool = False
+    """Whether the call has `LEADER_RERUN` or `--rerun`."""
+    repeated_nonce: str = ""
+    """For a late call, the interrupted run that it would repeat. That run had `LEADER_RERUN` itself."""
 
     @property
     def is_late(self) -> bool:

@@ -106,9 +106,11 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     overlap: str = typer.Option(
         "allow",
         "--overlap",
-        help="If the previous run is still active: start anyway, or skip.",
-        metavar="allow|skip",
+        help="If the previous run is still active: start anyway, skip, or wait.",
+        metavar="allow|skip|wait",
     ),
+    needs: str = typer.Option("", "--needs", help="Wait until these jobs have succeeded.", metavar="JOB,…"),
+    lock: str = typer.Option("", "--lock", help="Wait until no other run has this lock.", metavar="NAME"),
     rerun_interrupted: bool = typer.Option(
         False, "--rerun-interrupted", help="Repeat a run if its node died; it may then run twice."
     ),
@@ -118,6 +120,9 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     manual: bool = typer.Option(False, "--manual", help="Run it now on the leader, outside of the schedule."),
     force: bool = typer.Option(False, "--force", help="As --manual, but here, even without a leader."),
     max_run: str = typer.Option("", "--max-run", help="Stop each attempt after this time.", metavar="D"),
+    slow_after: str = typer.Option(
+        "", "--slow-after", help="Alert if a run has not ended after this time.", metavar="D|never"
+    ),
     retries: str = typer.Option("0", "--retries", help="Retry a failed -c LINE up to N times.", metavar="N"),
     retry_delay: str = typer.Option(
         "30s", "--retry-delay", help="Delay before the first retry; it doubles, up to 1h.", metavar="D"
@@ -126,6 +131,9 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
         "1", "--alert-after", help="Alert only after N failed runs in a row, up to 10.", metavar="N"
     ),
     catch_up: str = typer.Option("", "--catch-up", help="Start a missed run up to this late.", metavar="D"),
+    rerun: str = typer.Option(
+        "", "--rerun", help="As --catch-up, and repeat an interrupted run once.", metavar="D"
+    ),
     late: str = typer.Option("", "--late", help="Set by `leader job catch-up`: the run's time.", metavar="N"),
     skipped_exit: str = typer.Option(
         "0", "--skipped-exit", help="Exit code if another node runs it.", metavar="N"

@@ -40,6 +40,8 @@ class JobHistoryMaintainer:
         self._leads = leads
         self._last_seen: dict[str, tuple[Instant, int]] = {}
         """By nonce, when a run last did not look abandoned, and the Unix time when its node was alive."""
+        self._orphaned_since: dict[str, Instant] = {}
+        """By nonce, since when a ticket of this node has had no guard."""
         self._protected_at = clock.now_ns()
         self._faults = FaultLog("the history of job %s cannot be cleaned up")
 
@@ -59,6 +61,7 @@ class JobHistoryMaintainer:
                 self._revive(local)
         if self._history.has_synced and (running := self._history.running()):
             self._interrupt_abandoned(running, liveness(), now)
+        self._end_orphaned_tickets(liveness, now)
         self._history.write_due()
         if self._history.has_synced and now - self._protected_at > PROTECTION_INTERVAL_NS:
             self._protected_at = now
@@ -88,6 +91,20 @@ class JobHistoryMaintainer:
                     self._history.interrupt(key, run.nonce, alive_ms - run.started_ms)
                     continue
                 self._last_seen[run.nonce] = seen_at, alive_ms
+
+    def _end_orphaned_tickets(self, liveness: Callable[[], JobRunLivenessEvidence], now: Instant) -> None:
+        """End the tickets of the runs that have ended while this agent was down, as in a reboot."""
+        previous, self._orphaned_since = self._orphaned_since, {}
+        runs = list(self._history.tickets.open_runs(self._node))
+        if not runs:
+            return
+        evidence = liveness()
+        for run in runs:
+            if run.nonce not in evidence.local_nonces and run.job not in evidence.delayed_jobs:
+                since = self._orphaned_since[run.nonce] = previous.get(run.nonce, now)
+                if now - since > ABANDON_TIMEOUT_NS:
+                    with self._faults.contain(run.job):
+                        self._history.tickets.end(run)
 
     def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
         if run.node == self._node:

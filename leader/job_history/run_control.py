@@ -142,6 +142,10 @@ class JobRunControl:
             stop_causes={run.nonce: run.stop_cause for run in runs if run.stop_cause},
         )
 
+    def open_ticket(self, run: RunRecord, settings: JobSettings, *, is_waiting: bool) -> None:
+        """Share with all nodes that a run waits, and the settings that they need."""
+        self._history.tickets.open(run, settings, is_waiting=is_waiting)
+
     def record_attempt(self, key: JobKey, nonce: str, attempt: int) -> None:
         """Record that a run begins the attempt with this number."""
         self._put_details(key, self.find_details(key, nonce)._replace(attempts=attempt))

@@ -21,6 +21,7 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
 from leader.job_history.crontab_jobs import CrontabJobs
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OLD_MAX_JOB_HISTORIES, record_key
+from leader.job_history.tickets import RunTicketStore
 from leader.model.faults import NO_FAULT, FaultText
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_MS
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
@@ -75,6 +76,7 @@ class JobHistoryStore:
         self.disables = records.table(DISABLE_SCHEMA)
         self._table = records.table(schema)
         self._table.listeners.append(self._on_record)
+        self.tickets = RunTicketStore(records, self.get)
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
         """Histories that are ahead of the table, and when to write them."""
@@ -308,6 +310,9 @@ class JobHistoryStore:
         if in_crontab:
             entry = entry._replace(in_crontab=True)
         self._add_report((run.job, run.election), entry)
+        if run.state not in (RunState.RUNNING, RunState.MISSED):
+            with self._faults.contain(run.job):
+                self.tickets.end(run)
 
     def record_start(self, run: RunRecord, request: JobClaimRequest, called_at: Instant) -> None:
         """Add a scheduled run that this node has just granted, and schedule the write."""

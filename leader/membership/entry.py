@@ -79,6 +79,8 @@ OWED_LINES = "owed-lines"
 MUTES = "mutes"
 RUN_LOG = "run-log"
 OUTPUT_DELETION = "output-deletion"
+RUN_TICKETS = "run-tickets"
+"""The feature of a node that knows `LEADER_NEEDS`, `LEADER_LOCK`, `LEADER_RERUN` and `LEADER_SLOW_AFTER`."""
 ALERTS_V3, ALERTS_V4 = "alerts-v3", "alerts-v4"
 """Older agents choose the sender of an alert by these, instead of by `alert_kinds`."""
 FEATURES = (
@@ -94,6 +96,7 @@ FEATURES = (
     ALERTS_V4,
     RUN_LOG,
     OUTPUT_DELETION,
+    RUN_TICKETS,
 )
 """The features of this version that other nodes must check for, because older agents lack them."""
 

@@ -18,11 +18,11 @@ from leader.base.steps import Steps
 from leader.model.cron_readiness import NodeCronReadinessFault
 from leader.model.faults import NO_FAULT, FaultText
 from leader.model.inventory import GuardedCrontabLine
-from leader.model.job_history import JobHistory
+from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord, LateRunForecast
 from leader.model.known_candidates import KnownCandidates
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.run_details import RunDetails
+from leader.model.run_details import RunDetails, RunTicket
 from leader.model.runs import JobKey
 from leader.model.services import ServiceStatus
 
@@ -100,6 +100,8 @@ class ClusterState:
     """The jobs that were in no crontab when all crontabs were last known."""
     run_details: Callable[[JobKey, str], RunDetails] = lambda _key, nonce: RunDetails(nonce)
     """Returns the details that the guard of a job's run has reported, given the run's ID."""
+    run_ticket: Callable[[JobKey, JobHistoryEntry], RunTicket] = lambda _key, run: RunTicket(run.nonce)
+    """Returns the shared settings of a job's run, and what it waits for."""
     has_output: Callable[[JobKey, str], bool] = lambda _key, _nonce: False
     """Returns whether `leader job logs` has any output of a job's run, given the run's ID."""
     late_run_forecast: Callable[[JobKey], LateRunForecast | None] = lambda _key: None

@@ -1,5 +1,9 @@
-"""The details of a run that its history entry cannot hold. `job_history/run_control.py` shares them."""
+"""The facts about a run that its history entry cannot hold.
 
+`job_history/run_control.py` shares the details of its result, and `job_history/tickets.py` its ticket.
+"""
+
+from enum import StrEnum
 from typing import NamedTuple
 
 
@@ -15,3 +19,42 @@ class RunDetails(NamedTuple):
     """The time limit that the run exceeded, if any."""
     is_tolerated: bool = False
     """Whether the run failed below its `LEADER_ALERT_AFTER`, so that it is no problem."""
+
+
+class RunStage(StrEnum):
+    """How far a claimed run has come."""
+
+    AWAITING_PARENTS = "awaiting-parents"
+    QUEUED = "queued"
+    """It needs only its lock, or a majority."""
+    ACTIVE = "active"
+    """Its command may have started."""
+
+
+class RunTicket(NamedTuple):
+    """A run's place in a queue, and those of its settings that other nodes need. It is stored by name.
+
+    A setting is shared by giving the ticket a field with the name of its `JobSetting.field`.
+    """
+
+    nonce: str = ""
+    called_ms: int = 0
+    stage: str = RunStage.ACTIVE
+    """A stage of a newer release counts as active, so that its run holds the lock."""
+    blocker: str = ""
+    """The job for which the run waits, or the parent because of which it has not started. It may be unknown."""
+    waited_ms: int = 0
+    """The time from the call to the start of the command, once a wait is over."""
+    has_ended: bool = False
+    """Whether the run's own node has seen it end. Other nodes can only suspect that."""
+
+    lock: str = ""
+    """For `LEADER_OVERLAP=wait` it is `job:election`, which no user can choose."""
+    max_run_ms: int = 0
+    slow_after_ms: int = 0
+    rerun_ms: int = 0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the command has not started. That stays true if the run has ended while it waited."""
+        return self.stage in (RunStage.AWAITING_PARENTS, RunStage.QUEUED)

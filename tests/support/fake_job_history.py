@@ -22,6 +22,7 @@ class InMemoryRecords:
         self.loaded = asyncio.Event()
         self.loaded.set()
         self.load_listeners = []
+        self.first_sync_listeners = []
 
     def has_majority(self) -> bool:
         return True

@@ -24,6 +24,7 @@ from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_DE
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
+from leader.job_history.tickets import TICKET_SCHEMA
 from leader.missed_runs.records import SCHEDULE_CHECK_SCHEMA
 from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint
 from leader.model.gap import MAX_OUTPUT_BYTES
@@ -62,6 +63,7 @@ CAPACITIES = {
     "histories of running jobs": HISTORY_SCHEMA.max_active,
     "unwritten histories": MAX_UNWRITTEN_JOBS,
     "disabled jobs": DISABLE_SCHEMA.max_records,
+    "tickets on two successive leaders": TICKET_SCHEMA.max_records // 2,
     "outputs": OUTPUT_SCHEMA.max_records,
     "jobs with both a failure and a stuck alert": alert_records.ALERT_SCHEMA.max_records // 2,
     "running jobs with a guard": HttpServerLimits().job_streams // 2,
@@ -123,6 +125,7 @@ def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
     """Agents of 0.3 and earlier read them that way, and so does an agent whose ACL lacks HSCAN."""
     key_chars = {schema.name: 2 * MAX_NAME_LENGTH + 1 for schema in JOB_SCHEMAS}
     key_chars |= {schema.name: len(alert_key(Problem(ProblemKind.FAILED, ""))) for schema in ALERT_SCHEMAS}
+    key_chars[TICKET_SCHEMA.name] = 3 * MAX_NAME_LENGTH + 2
     schemas = find_table_schemas()
     assert schemas > {*JOB_SCHEMAS, *ALERT_SCHEMAS}
 
@@ -146,7 +149,13 @@ def test_full_job_tables_fit_into_the_record_file() -> None:
     history = JobHistory((LONG_NAME, LONG_NAME), (run,) * 3 * MAX_STORED_RUNS)
     history_bytes = len(json.dumps(HISTORY_SCHEMA.encode(history)))
     total = max_records(HISTORY_SCHEMA) * history_bytes + max_records(OUTPUT_SCHEMA) * 2 * MAX_OUTPUT_BYTES
-    for schema in (DISABLE_SCHEMA, OUTPUT_DELETION_SCHEMA, STOP_REQUEST_SCHEMA, RUN_DETAILS_SCHEMA):
+    for schema in (
+        DISABLE_SCHEMA,
+        OUTPUT_DELETION_SCHEMA,
+        STOP_REQUEST_SCHEMA,
+        RUN_DETAILS_SCHEMA,
+        TICKET_SCHEMA,
+    ):
         total += max_records(schema) * schema.max_chars
     assert 2 * total < MAX_FILE_BYTES
 

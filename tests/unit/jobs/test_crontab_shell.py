@@ -51,7 +51,7 @@ def test_world_writable_rate_limit_directory_suppresses_no_errors(
 @pytest.mark.parametrize(
     ("line", "told"),
     [
-        ("LEADER_OVERLAP=never true", "use allow or skip"),
+        ("LEADER_OVERLAP=never true", "use allow, skip or wait"),
         ("LEADER_MAX_RUN=soon true", "LEADER_MAX_RUN: "),
         ("LEADER_MAX_RUN=0s true", "longer than 0"),
         ("LEADER_SHELL=bash true", "use the full path"),
