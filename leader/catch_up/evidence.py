@@ -12,7 +12,7 @@ from typing import NamedTuple
 from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.election.rules.quorum import JointQuorum
-from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.gap import DEFAULT_GAP_MS, rerun_start_ms
 from leader.model.runs import JobKey
 
 MAX_ABSENCE_MS = 32 * DAY_MS
@@ -84,29 +84,34 @@ class StartReport:
     candidates: Mapping[Candidate, int | None] = field(default_factory=dict)
 
 
-def nodes_in_doubt(
+def nodes_in_doubt(  # noqa: PLR0913 - all the evidence
     key: JobKey,
     tick_ms: int,
     voters: JointQuorum,
     epochs: Mapping[str, DataEpoch],
     reports: Mapping[str, StartReport],
     own_node: str,
+    *,
+    is_rerun: bool = False,
 ) -> list[str]:
     """Return the nodes whose start of the run could be unknown to the servers in `epochs`, sorted by name.
 
     The run may be claimed only if there are none. `reports` has each node's report, by name.
+    A rerun knows of the first start, so only another rerun or a later start counts against it.
     """
     # The margin covers the difference between two nodes' clocks.
     since_ms = tick_ms - DEFAULT_GAP_MS
     intact = {server: epoch.id for server, epoch in epochs.items() if epoch.since_ms <= since_ms}
     if voters.has_majority(intact):
         return []
+    harmless_until_ms = rerun_start_ms(tick_ms) - 1 if is_rerun else since_ms
     in_doubt, candidates = [], [own_node]
     for node in candidates:
         report = reports.get(node) or StartReport()
         # The node may have started the run after its report. Only the servers of those epochs would show it.
         covered = {server: epoch.id for server, epoch in epochs.items() if epoch.id in report.epochs}
-        if report.last_start_ms.get(key, tick_ms) > since_ms or not voters.has_majority(intact | covered):
+        may_have_started = key not in report.last_start_ms or report.last_start_ms[key] > harmless_until_ms
+        if may_have_started or not voters.has_majority(intact | covered):
             in_doubt.append(node)
         # This node may have been down while another joined, so the candidates that the others know count too.
         for (election, other), left_ms in report.candidates.items():

@@ -29,7 +29,7 @@ from leader.election.rules.events import Instant
 from leader.membership.registry import NodeRegistry
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.inventory import GuardedCrontabLine
-from leader.model.job_history import JobHistory
+from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey
@@ -77,8 +77,14 @@ class JobHistories(Protocol):
     def has_synced(self) -> bool:
         """Whether they have been read from Redis since this agent started."""
 
-    def get(self, key: JobKey) -> JobHistory:
-        """Return a job's history, which is empty if the job is unknown."""
+    def for_catch_up(self, key: JobKey) -> JobHistory:
+        """Return a job's history, in which a repeatable run appears as missed."""
+
+    def repeatable_run(self, key: JobKey) -> JobHistoryEntry | None:
+        """Return the job's latest run if it was interrupted, and had `LEADER_RERUN`."""
+
+    def has_node_confirmed_end(self, key: JobKey, run: JobHistoryEntry) -> bool:
+        """Return whether the node of a repeatable run has itself seen that run end."""
 
     def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
@@ -114,7 +120,7 @@ class LateRunPlanner:
     def select(self, key: JobKey, node: NodeCronSnapshot) -> MissedRun | str:
         """Return the job's missed run if `node` may still start it, or the reason why it may not."""
         lines = node.job_lines(*key) if node.are_lines_reliable else []
-        tick_ms = missed_tick_ms(self._history.get(key), lines)
+        tick_ms = missed_tick_ms(self._history.for_catch_up(key), lines)
         if tick_ms is None:
             return f"{node.node} has no line for it that was due at that time"
         if self._history.cancels_late_run(key, tick_ms, DEFAULT_GAP_MS):
@@ -140,11 +146,11 @@ class LateRunPlanner:
 
     def is_owed_by_any_line(self, key: JobKey) -> bool:
         """Return whether the job's latest run is missed, and the line of any node could start it late."""
-        if latest_miss(self._history.get(key)) is None:
+        if latest_miss(self._history.for_catch_up(key)) is None:
             return False
         nodes = {id(node.inventory): node for node in self._cluster.inventories().values()}.values()
         lines = (line for node in nodes for line in node.job_lines(*key))
-        ticks_ms = ((line, missed_tick_ms(self._history.get(key), [line])) for line in lines)
+        ticks_ms = ((line, missed_tick_ms(self._history.for_catch_up(key), [line])) for line in lines)
         return any(tick_ms and self._owed_lines.owes(line, tick_ms) for line, tick_ms in ticks_ms)
 
     def _missed_runs(
@@ -157,7 +163,7 @@ class LateRunPlanner:
         runs = []
         for key in node.inventory.catch_up_jobs if node.inventory else ():
             with self._faults.contain(key[0]):
-                histories[key] = self._history.get(key)
+                histories[key] = self._history.for_catch_up(key)
                 if isinstance(run := self.select(key, node), MissedRun):
                     runs.append(run)
             yield
@@ -249,12 +255,12 @@ class LateRunPlanner:
 
     def forecast(self, key: JobKey) -> LateRunForecast | None:
         """Return the fate of the job's missed run, or None unless it has one and a catch-up line."""
-        miss = latest_miss(self._history.get(key))
+        miss = latest_miss(self._history.for_catch_up(key))
         nodes = self._cluster.inventories().values() if miss else ()
         owner = next((node for node in nodes if node.inventory and key in node.inventory.catch_up_jobs), None)
         if miss is None or owner is None:
             return None
-        tick_ms = missed_tick_ms(self._history.get(key), owner.job_lines(*key)) or miss.tick_ms
+        tick_ms = missed_tick_ms(self._history.for_catch_up(key), owner.job_lines(*key)) or miss.tick_ms
         return LateRunForecast(*key, tick_ms, *self._outcome(key, owner))
 
     def _outcome(self, key: JobKey, owner: NodeCronSnapshot) -> tuple[LateRunOutcome, str]:

@@ -26,6 +26,7 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.election.configuration import quorum_voters
 from leader.membership.registry import NodeRegistry
+from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, MissedRunStatus
 from leader.model.runs import JobKey
 from leader.model.view import ClusterView
@@ -36,6 +37,8 @@ from leader.redis_client.client import RedisServerClient
 UPDATE_INTERVAL_NS = 10 * SECOND_NS
 LEAVE_TIMEOUT_NS = 10 * MINUTE_NS
 """How long a candidate must be absent, while this node has a majority, before it counts as having left."""
+RERUN_SILENCE_NS = 2 * MINUTE_NS
+"""How long a node must be silent before its interrupted run is repeated without its word."""
 CHECK_TIMEOUT_NS = 30 * SECOND_NS
 """How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
 SYNC_TIMEOUT_S, RETRY_DELAY_S = 2.0, 1.0
@@ -69,6 +72,7 @@ class CatchUpService:
         self._starts = starts
         self._reports = reports
         self._records = records
+        self._history = history
         self._jobs = jobs
         self._cluster = cluster
         self._registry = registry
@@ -210,8 +214,13 @@ class CatchUpService:
             return "a clock was changed within three hours, so cron may make up for the run itself"
         if not self._records.has_synced or self._voters.spare_votes(epochs) < 0:
             return NO_MAJORITY
+        repeated = self._history.repeatable_run(run.key)
+        if repeated and self._may_still_run(run.key, repeated):
+            return f"it may still be running on {repeated.node}"
         reports = {**self._reports, self._node: self._own_report([run.key], epochs)}
-        nodes = nodes_in_doubt(run.key, run.tick_ms, self._voters, epochs, reports, run.node)
+        nodes = nodes_in_doubt(
+            run.key, run.tick_ms, self._voters, epochs, reports, run.node, is_rerun=bool(repeated)
+        )
         if not nodes:
             return ""
         absent = [node for node in nodes if node not in self._cluster.alive()]
@@ -222,6 +231,12 @@ class CatchUpService:
             f"and {', '.join(nodes)} may have started it{condition}; "
             f"to start it anyway, use leader job run {name_argument(run.key[0])}"
         )
+
+    def _may_still_run(self, key: JobKey, interrupted: JobHistoryEntry) -> bool:
+        # A command outlives its agent, so an upgrade or a short partition must not start a second copy.
+        if self._history.has_node_confirmed_end(key, interrupted):
+            return False
+        return self._jobs.runs.silent_for_ns(interrupted.node) < RERUN_SILENCE_NS
 
     def _log_waiting_runs(self, runs: Sequence[MissedRunStatus]) -> Steps[None]:
         waiting = {

@@ -43,7 +43,8 @@ def check_claim(
     # The servers may have lost or evicted this tick's start, and would then grant the tick again.
     if start := store.start_within_gap(request, tick.called_at):
         run = start.to_record(request.job_key)
-        if not (request.reruns_interrupted and _is_interrupted(run, context)):
+        may_rerun = request.reruns_interrupted or request.repeats(start.nonce)
+        if not (may_rerun and _is_interrupted(run, context)):
             cached = cache.find(run)
             # The claim itself evaluates cached starts, but ignores a run that is still cached as missed.
             if cached is None or not cached.run.state.is_start:
@@ -70,6 +71,11 @@ def _reject_outright(tick: ScheduledRunClaimer, store: RunVetoes) -> bool:
         tick.reject(JobClaimDecision.DISABLED)
     elif request.is_late and store.cancels_late_run(request.job_key, request.tick_ms, request.gap_ms):
         tick.reject(JobClaimDecision.TAKEN)
+    # That check overlooks a repeatable run. But a shared record alone must never allow a second start.
+    elif (
+        request.is_late and (run := store.repeatable_run(request.job_key)) and not request.repeats(run.nonce)
+    ):
+        tick.reject(JobClaimDecision.TAKEN, run.to_record(request.job_key))
     # A cron that was stalled makes up for the missed run itself, just after it has triggered the late start.
     elif late_start := store.late_start_of_same_tick(request):
         tick.reject(JobClaimDecision.TAKEN, late_start.to_record(request.job_key))

@@ -30,7 +30,7 @@ from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
-from leader.model.gap import is_large_clock_step
+from leader.model.gap import is_large_clock_step, rerun_start_ms
 from leader.model.runs import DISABLED, SKIPPED, JobKey, RunRecord, RunState
 
 SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DISABLED}
@@ -158,6 +158,8 @@ class JobCoordinator:
         """
         # Only one node makes a late call, so it says nothing about whether the nodes' crons work.
         if request.is_late:
+            if repeated := self._history.repeatable_run(request.job_key):
+                request = replace(request, repeated_nonce=repeated.nonce)
             return await self._await_decision(request)
         for listener in self.call_listeners:
             listener(request)
@@ -201,7 +203,8 @@ class JobCoordinator:
         """Sync a start to disk if the job may be caught up; return False if that fails."""
         if not self._saved_starts.requires_saving(request.job_key):
             return True
-        return await self._saved_starts.save_start(request.job_key, request.tick_ms)
+        start_ms = rerun_start_ms(request.tick_ms) if request.repeated_nonce else request.tick_ms
+        return await self._saved_starts.save_start(request.job_key, start_ms)
 
     def _is_over(self, tick: ScheduledRunClaimer) -> bool:
         # A claim in flight is finished even at shutdown. Abandoned, it would take the tick without a run.

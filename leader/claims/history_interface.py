@@ -47,6 +47,9 @@ class RunVetoes(Protocol):
     def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
 
+    def repeatable_run(self, key: JobKey) -> RecordedRun | None:
+        """Return the job's latest run if it was interrupted, and had `LEADER_RERUN`."""
+
     def late_start_of_same_tick(self, request: JobClaimRequest) -> RecordedRun | None:
         """Return the job's recent late start, if the call may be cron's own attempt to make up for it."""
 

@@ -51,7 +51,7 @@ from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
 from leader.server.router import FeatureRoutes
 
-END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
+END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED)
 RECORD_TIMEOUT_S = 2.0
 """How long the response to a result report waits for a majority to store it."""
 MAX_REPORTED_OUTPUT_BYTES = MAX_OUTPUT_BYTES * 3 // 2

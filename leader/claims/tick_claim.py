@@ -105,6 +105,10 @@ class JobClaimRequest:
         """The job's name and election."""
         return self.job, self.election
 
+    def repeats(self, nonce: str) -> bool:
+        """Return whether this call may repeat that run. Both must have asked for it with `LEADER_RERUN`."""
+        return self.has_rerun and nonce == self.repeated_nonce
+
     def run(self, state: RunState, term: int = 0, age_ms: int = 0) -> RunRecord:
         """Build the run record that Redis servers store for this request."""
         return RunRecord(self.job, self.nonce, state, self.node, self.election, term, self.tick_ms, age_ms)
@@ -284,6 +288,9 @@ class ScheduledRunClaimer:
         return is_near and known.run.nonce not in self._rerunnable
 
     def _forbids_late_call(self, start: RunRecord) -> bool:
+        # A server may still show the interrupted run as running. Only a result proves that it was not lost.
+        if self.request.repeats(start.nonce):
+            return start.state.is_end
         return self.request.is_late and start.tick_ms > self.request.tick_ms - self.request.gap_ms
 
     def _conflicting_start(self) -> RunRecord | None:

@@ -1,4 +1,4 @@
-"""The stored formats of job histories, disabled jobs, job output and its deletions, as shared records.
+"""The stored formats of job histories, disabled jobs, stop requests, job output and its deletions.
 
 Each is a JSON array under the key `job:election`. Decoders get untrusted data.
 """
@@ -184,3 +184,7 @@ OUTPUT_DELETION_SCHEMA: ReplicatedTableSchema[OutputDeletion] = ReplicatedTableS
     "output-deletions", MAX_LINES, 100 * MAX_DELETED_RUN_IDS, list, _decode_deletion, merge=max
 )
 """Its paths sort before those of `output`, so a sync reads a deletion before the output that it covers."""
+STOP_REQUEST_SCHEMA: ReplicatedTableSchema[tuple[str, ...]] = ReplicatedTableSchema(
+    "stop-requests", 200, 80 * MAX_RUNNING_RUNS, list, require_names
+)
+"""The value lists the IDs of the runs that the job's latest `leader job stop` applies to."""

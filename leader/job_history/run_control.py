@@ -10,7 +10,7 @@ from typing import Any
 
 from leader.api.job_settings import ALERT_AFTER, DEFAULT_SETTINGS, JobSettings
 from leader.base.event_bus import EventListener
-from leader.base.validators import require_int, require_name, require_names
+from leader.base.validators import require_int, require_name
 from leader.job_history.records import record_key
 from leader.job_history.store import JobHistoryStore
 from leader.model.gap import STOP_EVENT
@@ -56,10 +56,6 @@ def _has_survivor(details: tuple[RunDetails, ...]) -> bool:
     return any(run.survived_kill for run in details)
 
 
-STOP_REQUEST_SCHEMA: ReplicatedTableSchema[tuple[str, ...]] = ReplicatedTableSchema(
-    "stop-requests", 200, 80 * MAX_RUNNING_RUNS, list, require_names
-)
-"""The value lists the IDs of the runs that the job's latest `leader job stop` applies to."""
 RUN_DETAILS_SCHEMA: ReplicatedTableSchema[tuple[RunDetails, ...]] = ReplicatedTableSchema(
     "run-details", 1000, 130 * MAX_DETAILED_RUNS, _encode_details, _decode_details, is_pinned=_has_survivor
 )
@@ -70,11 +66,9 @@ class JobRunControl:
     """Deliver stop requests to the guards on this node, and keep the details that the guards report."""
 
     def __init__(self, history: JobHistoryStore, records: SharedRecordStore | None = None) -> None:
-        """Open the tables in the replicated store `records`, or only in memory if it is None."""
+        """Open the table of details in the replicated store `records`, or only in memory if it is None."""
         self._history = history
-        self.stop_requests = (
-            records.table(STOP_REQUEST_SCHEMA) if records else ReplicatedRecordTable(STOP_REQUEST_SCHEMA)
-        )
+        self.stop_requests = history.stop_requests
         self._details = (
             records.table(RUN_DETAILS_SCHEMA) if records else ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
         )

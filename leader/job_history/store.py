@@ -20,7 +20,13 @@ from leader.claims.history_interface import RecordedRun
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
 from leader.job_history.crontab_jobs import CrontabJobs
-from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OLD_MAX_JOB_HISTORIES, record_key
+from leader.job_history.records import (
+    DISABLE_SCHEMA,
+    HISTORY_SCHEMA,
+    OLD_MAX_JOB_HISTORIES,
+    STOP_REQUEST_SCHEMA,
+    record_key,
+)
 from leader.job_history.tickets import RunTicketStore
 from leader.model.faults import NO_FAULT, FaultText
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_MS
@@ -76,6 +82,7 @@ class JobHistoryStore:
         self.disables = records.table(DISABLE_SCHEMA)
         self._table = records.table(schema)
         self._table.listeners.append(self._on_record)
+        self.stop_requests = records.table(STOP_REQUEST_SCHEMA)
         self.tickets = RunTicketStore(records, self.get)
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
@@ -244,7 +251,27 @@ class JobHistoryStore:
         # Enabling a job overwrites its disable, so only the record's version shows that there was one.
         record = self.disables.records.get(record_key(key))
         was_disabled = record is not None and (record.version >= tick_ms or self.disable_of(key, tick_ms))
-        return bool(was_disabled) or self.get(key).cancels_late_run(tick_ms, gap_ms)
+        return bool(was_disabled) or self.for_catch_up(key).cancels_late_run(tick_ms, gap_ms)
+
+    def repeatable_run(self, key: JobKey) -> JobHistoryEntry | None:
+        """Return the job's latest run if it was interrupted, and had `LEADER_RERUN`."""
+        run = next(iter(self.get(key).runs), None)
+        # A late run is never repeated, so a job that crashes its machine cannot take down one after another.
+        if run is None or run.state != RunState.INTERRUPTED or run.is_late or run.is_manual:
+            return None
+        # Its machine may have died between `leader job stop` and the report of that stop.
+        if run.nonce in self.stop_requests.get(record_key(key), ()):
+            return None
+        return run if self.tickets.get(key, run).rerun_ms else None
+
+    def has_node_confirmed_end(self, key: JobKey, run: JobHistoryEntry) -> bool:
+        """Return whether the node of a repeatable run has itself seen that run end."""
+        return self.tickets.get(key, run).has_ended
+
+    def for_catch_up(self, key: JobKey) -> JobHistory:
+        """Return a job's history, in which a repeatable run appears as missed. It must not be stored."""
+        job, run = self.get(key), self.repeatable_run(key)
+        return replace(job, runs=(run._replace(state=RunState.MISSED), *job.runs[1:])) if run else job
 
     def late_start_of_same_tick(self, request: JobClaimRequest) -> JobHistoryEntry | None:
         """Return the job's recent late start, if the call may be cron's own attempt to make up for it."""
@@ -332,7 +359,8 @@ class JobHistoryStore:
         others = [run for run in near if run.nonce != request.nonce]
         if not others:
             return True
-        return not request.reruns_interrupted and self.start_within_gap(request, called_at) in others
+        is_rerun = request.reruns_interrupted or request.repeated_nonce
+        return not is_rerun and self.start_within_gap(request, called_at) in others
 
     def _add_report(self, key: JobKey, entry: JobHistoryEntry) -> None:
         self._unmerged.setdefault(key, []).append(entry)

@@ -6,7 +6,7 @@
 import os
 
 from leader.api.claims import SERVER_ERROR, Headers, JobInvocation, RequestFields, exchange, read_head
-from leader.api.job_settings import MAX_RUN, JobSettings
+from leader.api.job_settings import MAX_RUN, RERUN, JobSettings
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.api.run_reporting import (
     JobRunLivenessConnection,
@@ -65,6 +65,7 @@ class JobAttempt:
         self.exit_code = result.exit_code
         self.stop_reason = result.stop_reason
         self.got_ctrl_c = result.got_ctrl_c
+        self.got_sigterm = result.got_sigterm
         self.was_killed = bool(result.stop_reason)
         """Whether all its processes had to end. A command that exits by itself may leave some running."""
         self.runner = runner
@@ -195,6 +196,9 @@ class ClaimedJobRun:
             return code
         if is_cancelled:  # see `JobHistoryEntry.is_cancelled`
             self._report_stop(StopCause.CTRL_C, CTRL_C_EXIT_CODE if code == STOPPED_EXIT_CODE else code)
+        elif attempt.exit_code and attempt.got_sigterm and self._options.settings[RERUN]:
+            # A shutdown has ended the command, which is the case that the setting is for.
+            report_end(self._report, "interrupted", code)
         else:
             report_end(self._report, "failed" if code else "done", code)
         if relay:

@@ -47,6 +47,8 @@ class JobExitStatus:
     """Whether other processes outlived the main one. It is known only for a service."""
     got_ctrl_c = False
     """Whether the job is known to have received SIGINT from its caller or its terminal."""
+    got_sigterm = False
+    """Whether the guard received SIGTERM while the job ran."""
 
     def __init__(self, status: int, stop_reason: str) -> None:
         self.status = status
@@ -116,7 +118,7 @@ class ForegroundJobRunner:
         """The supervisor's pid, until it has been reaped or killed."""
         self._unrelated_children: set[int] = set()
         self._has_forwarded_stop = False
-        self._was_killed = self._left_processes = self._got_sigint = False
+        self._was_killed = self._left_processes = self._got_sigint = self._got_sigterm = False
 
     def run(
         self, argv: list[str], environment: Mapping[str, str], outer_signals: SignalPipe | None = None
@@ -206,6 +208,7 @@ class ForegroundJobRunner:
         # If the job has the terminal, Ctrl-C bypasses this process, and shows only in the exit code.
         died_of_ctrl_c = self._job_has_terminal and self._result.exit_code == CTRL_C_EXIT_CODE
         self._result.got_ctrl_c = self._got_sigint or died_of_ctrl_c
+        self._result.got_sigterm = self._got_sigterm
         return self._result
 
     def _poll(self, poll: "select.poll", timeout_ms: int, control: int) -> list[tuple[int, int]]:
@@ -256,6 +259,7 @@ class ForegroundJobRunner:
         if any(number in TERMINATING_SIGNALS for number in numbers):
             self.termination_requested = True
         self._got_sigint = self._got_sigint or signal.SIGINT in numbers
+        self._got_sigterm = self._got_sigterm or signal.SIGTERM in numbers
         self._pending_signals += numbers
         self._forward_pending_signals()
 

@@ -40,6 +40,15 @@ def late_delay_ms(nonce: str) -> int:
     return int(digits) * 1000 if digits.isdecimal() and len(digits) <= MAX_DELAY_DIGITS else 0
 
 
+def rerun_start_ms(tick_ms: int) -> int:
+    """Return the time under which a node saves its rerun of the run that was due at `tick_ms`.
+
+    A node saves only one time per job. Under `tick_ms`, a rerun would look like the first start, and could be
+    repeated after a loss of data (rule R11). This time is after every call that counts as the first start.
+    """
+    return tick_ms + DEFAULT_GAP_MS
+
+
 def is_large_clock_step(step_ms: int, gap_ms: int) -> bool:
     """Return whether a step of the wall clock invalidates the time of a call that began before it.
 

@@ -146,7 +146,7 @@ VETO_MUTANTS = (
     in_claim_checks(
         "an interrupted run is repeated unasked",
         "veto-start-replicated",
-        "request.reruns_interrupted and _is_interrupted",
+        "may_rerun and _is_interrupted",
         "_is_interrupted",
     ),
     in_claim_checks(

@@ -20,9 +20,15 @@ from leader.claims.runs import CLAIM_TABLE_LIMIT
 from leader.claims.wire import decode_digests
 from leader.config.quorum import MAX_INSTANCES
 from leader.inventory.wire import decode_inventory, encode_inventory
-from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_DELETION_SCHEMA, OUTPUT_SCHEMA
+from leader.job_history.records import (
+    DISABLE_SCHEMA,
+    HISTORY_SCHEMA,
+    OUTPUT_DELETION_SCHEMA,
+    OUTPUT_SCHEMA,
+    STOP_REQUEST_SCHEMA,
+)
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
-from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
+from leader.job_history.run_control import RUN_DETAILS_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
 from leader.job_history.tickets import TICKET_SCHEMA
 from leader.missed_runs.records import SCHEDULE_CHECK_SCHEMA

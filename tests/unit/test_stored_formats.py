@@ -36,9 +36,9 @@ from leader.catch_up.start_reports import START_REPORT_SCHEMA, encode_record
 from leader.cron_failover.state_file import open_cron_failover_file
 from leader.election.store import TermStore
 from leader.inventory.wire import decode_inventory, digest_of, encode_inventory
-from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
+from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA, STOP_REQUEST_SCHEMA
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
-from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
+from leader.job_history.run_control import RUN_DETAILS_SCHEMA
 from leader.job_history.trend_file import JobTrendFile, decode_totals, encode_totals
 from leader.membership import entry as node_entry
 from leader.missed_runs import lease_check, line_history

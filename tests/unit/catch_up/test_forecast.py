@@ -38,7 +38,7 @@ def test_missed_run_is_given_up_only_for_a_lasting_reason(monkeypatch, changes, 
     node = NodeCronSnapshot("a", status, CrontabInventory(lines=(line,)))
     history = SimpleNamespace(
         has_synced=fact("has_synced", True),
-        get=lambda _: history_of(entry("missed", 1500)),  # cron calls a job after its scheduled time
+        for_catch_up=lambda _: history_of(entry("missed", 1500)),  # cron calls after the scheduled time
         cancels_late_run=lambda *_: fact("is_cancelled", False),
     )
     planner = LateRunPlanner(
