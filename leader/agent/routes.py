@@ -48,6 +48,8 @@ from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.reminders import describe_inactive_jobs
 from leader.job_history.routes import JobControlRoutes, JobListRoutes, check_job
 from leader.job_history.trend_service import register_job_trend_route
+from leader.job_history.waiting.routes import register_turn_route
+from leader.job_history.waiting.service import RunTurnService
 from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
 from leader.model.gap import DEFAULT_GAP_MS
@@ -113,6 +115,16 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     history, run_control = agent.job_service.history, agent.job_service.run_control
     attempts = JobAttemptRoutes(history, run_control, driver, partial(_leader_term, agent), permissions)
     attempts.register(job_control)
+    turns = RunTurnService(
+        history=history,
+        control=run_control,
+        records=agent.records,
+        cluster=agent.cluster,
+        forecast=agent.features.late_run_forecast,
+        silent_for_ns=agent.jobs.runs.silent_for_ns,
+        lease_ns=agent.lease_ns,
+    )
+    register_turn_route(job_control, config.node.name, turns.decide, permissions)
     register_mute_routes(job_control, agent.mutes, permissions)
 
 

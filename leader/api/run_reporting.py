@@ -82,6 +82,10 @@ class JobRunReportBuilder:
         """The time since the run started."""
         return (now_ns() - self._started_ns) // MILLISECOND_NS
 
+    def begin_wait(self) -> None:
+        """Mark the run as waiting. Its duration counts from the call, so that it ends after its parent."""
+        self.is_waiting, self._started_ns = True, self._call.called_ns
+
     def build_run_request(self) -> bytes:
         """Encode the request that tells the agent that the job is running.
 

@@ -51,8 +51,10 @@ def check_claim(
                 tick.reject(JobClaimDecision.TAKEN, run)
             return context
     # Until the servers are read, the history may show a finished run as running and skip a valid tick.
-    if not request.overlaps and tick.has_read_majority():
-        running = store.overlapping_run(request, context.recently_seen)
+    if tick.has_read_majority():
+        # Only one run of a job waits, or a hung parent or lock would collect guards without end.
+        find_run = store.waiting_run if request.overlaps else store.overlapping_run
+        running = find_run(request, context.recently_seen)
         # `start` is the interrupted run that this call repeats, so it must not block the call.
         if running is not None and running != start:
             # A reboot may have ended that run. Wait for it to be marked as interrupted instead of skipping.

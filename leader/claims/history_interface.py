@@ -56,6 +56,9 @@ class RunVetoes(Protocol):
     def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> RecordedRun | None:
         """Return another run of the requested job that is still running on one of `nodes`, if any."""
 
+    def waiting_run(self, request: JobClaimRequest, nodes: Collection[str]) -> RecordedRun | None:
+        """Return a scheduled run of the requested job that waits for its turn on one of `nodes`, if any."""
+
     def may_be_stale(self, run: RecordedRun, now: Instant) -> bool:
         """Return whether a run's "running" state was just loaded from disk and may be out of date."""
 

@@ -19,6 +19,28 @@ from leader.server.router import FeatureRoutes
 RunHandler = Callable[[RunRecord, JsonRequestBody], HttpResponse]
 
 
+def handle_run_request(
+    permissions: ApiPermissions, handler: RunHandler, request: HttpRequest, job: str
+) -> HttpResponse:
+    """Call the handler with the run that the request names, if the client may run jobs."""
+    if denial := permissions.claim_denial_reason(request.peer):
+        return job_error_response(403, denial)
+    try:
+        body = JsonRequestBody(request.body)
+        run = RunRecord(
+            job=validate_name(job, "job"),
+            nonce=body.name("nonce", ""),
+            state=RunState.RUNNING,
+            node="",
+            election=body.name("election", "default"),
+            term=body.number("term", 0),
+            tick_ms=body.number("tick_ms", 0, clock.MAX_WALL_MS),
+        )
+        return handler(run, body)
+    except BadRequestError as error:
+        return job_error_response(400, str(error))
+
+
 class JobAttemptRoutes:
     """The routes that a guard uses after an attempt has failed, and the list of attempts for displays."""
 
@@ -39,28 +61,9 @@ class JobAttemptRoutes:
 
     def register(self, routes: FeatureRoutes) -> None:
         """Register the routes."""
-        routes.post("/v1/jobs/{job}/retry", partial(self._authorize, self._retry))
-        routes.post("/v1/jobs/{job}/survivor", partial(self._authorize, self._survivor))
+        routes.post("/v1/jobs/{job}/retry", partial(handle_run_request, self._permissions, self._retry))
+        routes.post("/v1/jobs/{job}/survivor", partial(handle_run_request, self._permissions, self._survivor))
         routes.get("/v1/job-attempts/{job}", self._attempts)
-
-    def _authorize(self, handler: RunHandler, request: HttpRequest, job: str) -> HttpResponse:
-        """Call the handler with the run that the request names, if the client may run jobs."""
-        if denial := self._permissions.claim_denial_reason(request.peer):
-            return job_error_response(403, denial)
-        try:
-            body = JsonRequestBody(request.body)
-            run = RunRecord(
-                job=validate_name(job, "job"),
-                nonce=body.name("nonce", ""),
-                state=RunState.RUNNING,
-                node="",
-                election=body.name("election", "default"),
-                term=body.number("term", 0),
-                tick_ms=body.number("tick_ms", 0, clock.MAX_WALL_MS),
-            )
-            return handler(run, body)
-        except BadRequestError as error:
-            return job_error_response(400, str(error))
 
     def _retry(self, run: RunRecord, body: JsonRequestBody) -> HttpResponse:
         """Respond with 200 if the run may make another attempt, 409 if not, and 503 if that is unknown.
@@ -73,12 +76,14 @@ class JobAttemptRoutes:
         # A restarted agent may yet resume its leadership, or learn that the job was disabled.
         if self._driver.is_resuming(run.election) or not self._history.is_first_sync_over:
             return job_error_response(503, "the agent has just started: try again")
+        job, tickets = self._history.get(key), self._history.tickets
         conditions = RetryConditions(
-            self._history.get(key),
+            job,
             self._leader_term(run.election),
             is_awaited_by_drain=self._driver.member.is_awaited_by_drain(run.nonce),
             is_stop_requested=self._control.is_stop_requested(run),
             disable=self._history.disable_of(key, clock.wall_ms()),
+            waiting_nonces={other.nonce for other in job.runs if tickets.get(key, other).is_waiting},
         )
         if reason := retry_denial_reason(JobHistoryEntry.from_record(run), conditions):
             denial = job_error_response(409, reason)

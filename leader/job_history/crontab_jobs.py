@@ -1,5 +1,6 @@
 """The facts about a job's crontab lines that its history and its vetoes depend on."""
 
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 
@@ -29,6 +30,13 @@ class CrontabJobs:
             # sudo from such a line would otherwise count as removed, and its failures would raise no alert.
             self._keys = frozenset(key for each in inventories.values() if each for key in each.lines_by_job)
         return self._keys
+
+    def lines(self, key: JobKey) -> list[GuardedCrontabLine] | None:
+        """Return the job's lines on this node, or else those on another; None if a scan may yet find one."""
+        nodes = sorted(self._cluster.inventories().values(), key=lambda node: node.node != self._node)
+        if lines := next(filter(None, (node.job_lines(*key) for node in nodes)), None):
+            return lines
+        return [] if nodes and nodes[0].is_known else None
 
     def may_be_due(self, key: JobKey, after_ms: int, until_ms: int) -> bool:
         """Return False only if this node's lines certainly had no run due in (`after_ms`, `until_ms`]."""

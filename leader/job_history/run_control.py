@@ -102,6 +102,11 @@ class JobRunControl:
 
         return unsubscribe
 
+    def wake_guard(self, nonce: str) -> None:
+        """Make a waiting guard on this node ask for its turn now, instead of at its next poll."""
+        if listener := self._guards.get(nonce):
+            listener({"event": "turn"})
+
     def _notify_guards(self, name: str) -> None:
         for nonce in self.stop_requests.get(name, ()):
             if listener := self._guards.get(nonce):
@@ -165,7 +170,10 @@ class JobRunControl:
         if run.state is RunState.STOPPED and cause:
             details = details._replace(stop_cause=cause, time_limit_ms=time_limit_ms)
         alert_after = settings[ALERT_AFTER]
-        if alert_after > 1 and (run.state is RunState.FAILED or details.stop_cause == StopCause.TIME_LIMIT):
+        is_counted_stop = details.stop_cause in (StopCause.TIME_LIMIT, StopCause.DEPENDENCY)
+        if details.stop_cause == StopCause.CANCELLED:
+            details = details._replace(is_tolerated=True)  # an agent of 0.6 would take it for a failure
+        elif alert_after > 1 and (run.state is RunState.FAILED or is_counted_stop):
             failures = self._history.get(key).failures_in_a_row(JobHistoryEntry.from_record(run))
             if failures is not None and failures < alert_after:
                 details = details._replace(is_tolerated=True)

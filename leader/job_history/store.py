@@ -311,6 +311,12 @@ class JobHistoryStore:
         running = (run for run in runs if run.is_recorded_by_its_node or is_manual)
         return next((run for run in running if run.node in nodes and run.nonce != request.nonce), None)
 
+    def waiting_run(self, request: JobClaimRequest, nodes: Collection[str]) -> JobHistoryEntry | None:
+        """Return a scheduled run of the requested job that waits for its turn on one of `nodes`, if any."""
+        key = request.job_key
+        runs = (run for run in self.get(key).running if run.node in nodes and not run.is_manual)
+        return next((run for run in runs if self.tickets.get(key, run).is_waiting), None)
+
     # Updates.
 
     def observe(self, runs: Iterable[RunRecord]) -> None:

@@ -1,4 +1,4 @@
-"""The run of a job that this node has claimed: supervising its command, and reporting its result.
+"""The run of a job that this node has claimed: awaiting its turn, supervising it, and reporting its result.
 
 `once.py` makes the claim, and `retries.py` extends a run with further attempts.
 """
@@ -17,11 +17,12 @@ from leader.api.run_reporting import (
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.errors import AgentUnreachable, suppress
-from leader.jobs.foreground import CTRL_C_EXIT_CODE, FORWARDED, ForegroundJobRunner, JobExitStatus
+from leader.jobs.foreground import CTRL_C_EXIT_CODE, FORWARDED, SIGNALLED, ForegroundJobRunner, JobExitStatus
 from leader.jobs.processes import ignored_signals
 from leader.jobs.signal_pipe import TERMINATING_SIGNALS, SignalPipe
 from leader.jobs.start import job_environment, print_error
-from leader.model.stop_causes import STOPPED_EXIT_CODE, StopCause, cause_of
+from leader.jobs.supervisor import REASON_STOP_REQUEST
+from leader.model.stop_causes import CANCELLED_WAIT_CODE, STOPPED_EXIT_CODE, StopCause, StopReason, cause_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ KILL_GRACE_NS = 10_000_000_000
 """Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
 REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
+TURN_POLL_NS = 2_000_000_000
 SURVIVOR_POLL_NS = 1_000_000_000
 
 
@@ -54,6 +56,9 @@ class JobRunOptions:
     settings: JobSettings
     stops_on_loss: bool
     is_forced: bool
+    needs_turn: bool
+    """Whether the run has a lock, or parents to wait for."""
+    skipped_exit: int
 
 
 class JobAttempt:
@@ -112,6 +117,8 @@ class ClaimedJobRun:
 
     def _run_and_report(self) -> int:
         try:
+            if self._options.needs_turn and (code := self._wait_for_turn()) is not None:
+                return code
             attempt = self._run_attempts()
             if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
                 self._wait_for_survivors(attempt.runner)
@@ -130,6 +137,55 @@ class ClaimedJobRun:
             self._report_stop(StopCause.LEADERSHIP_UNCONFIRMED)
             return UNDECIDED
         return self._report_result(attempt)
+
+    def _wait_for_turn(self) -> int | None:
+        """Wait until the command may start. If it never will, report the run and return the exit code."""
+        from leader.api.waiting import RunTurnClient  # noqa: PLC0415 - preloaded by `once`
+
+        client, last_note = RunTurnClient(self._call, self._options.settings), ""
+        self._environment |= client.job_environment()
+        if self._options.is_forced:  # it waits for nothing, but other runs wait for its lock
+            return None
+        self._report.begin_wait()
+        with SignalPipe({*FORWARDED} - self._ignored_signals) as signals:
+            while True:
+                descriptor = self._connection.maintain()
+                obstacle = (
+                    REASON_STOP_REQUEST if self._connection.is_stop_requested else client.request_turn()
+                )
+                if obstacle and obstacle.cause:
+                    return self._report_not_started(obstacle)
+                # Under cron, the note would cause a mail.
+                if obstacle and obstacle != last_note and (self._call.is_manual or os.isatty(2)):
+                    print_error(self._options.program, last_note := obstacle)
+                # The agent writes to the connection when the lock is free, or the run must stop.
+                for number in signals.wait(now_ns() + TURN_POLL_NS if obstacle else 0, descriptor):
+                    if number in TERMINATING_SIGNALS:
+                        return self._report_signal_during_wait(SIGNALLED + number)
+                if obstacle is None:
+                    self._report.is_waiting = False
+                    return None
+
+    def _report_not_started(self, reason: StopReason) -> int:
+        message = f"{self._call.job} was not started: {reason}"
+        if reason.cause != StopCause.CANCELLED:
+            self._print(message)
+            self._report_stop(reason.cause)
+            return STOPPED_EXIT_CODE
+        # Like a skipped run, it is no reason for cron to send a mail.
+        if self._call.is_manual or os.isatty(2):
+            print_error(self._options.program, message)
+        self._log_message(message)
+        self._report_stop(reason.cause, CANCELLED_WAIT_CODE)
+        return STOPPED_EXIT_CODE if self._call.is_manual else self._options.skipped_exit
+
+    def _report_signal_during_wait(self, code: int) -> int:
+        self._print(f"{self._call.job} was not started: a signal ended its wait")
+        if self._call.is_manual and code == CTRL_C_EXIT_CODE:
+            self._report_stop(StopCause.CTRL_C, code)
+        else:
+            report_end(self._report, "interrupted", code)
+        return code
 
     def _run_attempts(self) -> JobAttempt | None:
         """Run all attempts and return the last, or None if none could start. A plain run has one."""
@@ -196,14 +252,16 @@ class ClaimedJobRun:
             return code
         if is_cancelled:  # see `JobHistoryEntry.is_cancelled`
             self._report_stop(StopCause.CTRL_C, CTRL_C_EXIT_CODE if code == STOPPED_EXIT_CODE else code)
-        elif attempt.exit_code and attempt.got_sigterm and self._options.settings[RERUN]:
-            # A shutdown has ended the command, which is the case that the setting is for.
-            report_end(self._report, "interrupted", code)
         else:
-            report_end(self._report, "failed" if code else "done", code)
+            report_end(self._report, self._failure_state(attempt) if code else "done", code)
         if relay:
             relay.wait_drained()
         return code
+
+    def _failure_state(self, attempt: JobAttempt) -> str:
+        # A shutdown ends the command with SIGTERM, and `LEADER_RERUN` must cover that like a crash.
+        is_shutdown = attempt.got_sigterm and attempt.exit_code
+        return "interrupted" if is_shutdown and self._options.settings[RERUN] else "failed"
 
     def _report_stop(self, cause: str, code: int = STOPPED_EXIT_CODE) -> None:
         self._report.stop_cause = cause

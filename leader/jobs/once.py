@@ -80,6 +80,7 @@ class OnceCommandOptions(JobRunOptions):
         self.stops_on_loss = "--stop-on-loss" in args.values
         self.is_forced = "--force" in args.values
         self.is_manual = self.is_forced or "--manual" in args.values
+        self.needs_turn = settings.has_lock or (bool(settings.parents) and not self.is_manual)
         self.claim_options: RequestFields = {
             "settings": settings.fields,
             # The library and older agents have these two fields instead.
@@ -163,8 +164,10 @@ def load_run_class(options: OnceCommandOptions) -> type[ClaimedJobRun]:
 
     This must precede the wait for the claim, during which an upgrade may replace the files.
     """
+    if options.needs_turn:
+        import leader.api.waiting  # noqa: PLC0415 - too slow to load for every job
     if options.stops_on_loss:
-        import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
+        import leader.jobs.lease  # noqa: F401, PLC0415 - likewise
     if options.settings.retry_delays_ms:
         from leader.jobs.retries import RetriedJobRun  # noqa: PLC0415 - likewise
 
@@ -210,6 +213,8 @@ def skip_reason(job: str, response: Headers, options: OnceCommandOptions) -> str
     other = "another run"
     if "leader-node" in response:
         other = f"its run of {response['leader-tick']} on {response['leader-node']}"
+    if response["leader-claim"] == "overlaps" and options.settings[OVERLAP] != "skip":
+        return f"{other} is still waiting for its turn, and only one run of a job waits"
     if response["leader-claim"] == "overlaps":
         return f"{other} is still active, and overlapping runs are skipped"
     advice = "add --manual" if options.program == PROGRAM else f"use `leader job run {job}`"

@@ -14,7 +14,7 @@ from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms
 from leader.model.runs import DISABLED, FINISHED_STATES, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
-from leader.model.stop_causes import STOPPED_EXIT_CODE
+from leader.model.stop_causes import CANCELLED_WAIT_CODE, STOPPED_EXIT_CODE
 
 SKIP_STATES = (SKIPPED, DISABLED)
 FAILURE_STATES = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
@@ -98,13 +98,18 @@ class JobHistoryEntry(NamedTuple):
 
     @property
     def is_cancelled(self) -> bool:
-        """Whether an operator ended this manual run with Ctrl-C.
+        """Whether an operator ended this manual run with Ctrl-C, or the run's wait was cancelled.
 
         A new state or field would be the obvious mark, but released agents reject both. The run's details
         have the cause, but they travel separately, and can be evicted.
-        So the mark is the exit code: this is the only stopped run that keeps the code of its command.
+        So the mark is the exit code: only after Ctrl-C does a stopped run keep the code of its command, and
+        a cancelled wait has a code of its own.
         """
-        return self.state == RunState.STOPPED and self.is_manual and self.code not in (0, STOPPED_EXIT_CODE)
+        if self.state != RunState.STOPPED:
+            return False
+        return self.code == CANCELLED_WAIT_CODE or (
+            self.is_manual and self.code not in (0, STOPPED_EXIT_CODE)
+        )
 
     @property
     def is_failure(self) -> bool:

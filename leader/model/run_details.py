@@ -42,7 +42,7 @@ class RunTicket(NamedTuple):
     stage: str = RunStage.ACTIVE
     """A stage of a newer release counts as active, so that its run holds the lock."""
     blocker: str = ""
-    """The job for which the run waits, or the parent because of which it has not started. It may be unknown."""
+    """The job for which the run waits, or the parent because of which it has not started, if known."""
     waited_ms: int = 0
     """The time from the call to the start of the command, once a wait is over."""
     has_ended: bool = False

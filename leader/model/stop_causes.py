@@ -5,7 +5,9 @@ This module is on the fast path, so it imports nothing.
 
 MAX_STOP_CAUSE_CHARS = 24
 STOPPED_EXIT_CODE = 75
-"""The exit code of every stopped run, except after Ctrl-C."""
+"""The exit code of every stopped run, unless it was cancelled."""
+CANCELLED_WAIT_CODE = 125
+"""The recorded code of a run whose wait was cancelled. Source: errno.h, ECANCELED."""
 
 
 class StopCause:
@@ -20,6 +22,12 @@ class StopCause:
     SUPERVISOR_FAILED = "supervisor-failed"
     SURVIVOR = "unkillable-process"
     SYSTEM_ERROR = "system-error"
+    DEPENDENCY = "dependency"
+    """The command never started, because a job of its `LEADER_NEEDS` had not succeeded."""
+    WAIT_REFUSED = "wait-refused"
+    """The command never started, because the agent could not let the run wait."""
+    CANCELLED = "cancelled"
+    """The waiting run was disabled or replaced, which is no failure."""
     CTRL_C = "ctrl-c"
     """An operator has cancelled a manual run, which is no failure."""
     UNSAVED_START = "unsaved-start"

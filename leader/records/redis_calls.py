@@ -47,8 +47,8 @@ async def call_records(
     return await instance.exchange_bulk(call)
 
 
-async def read_record_stamps(instance: RedisServerClient) -> dict[str, str]:
-    """Return the version stamp of each replicated record on this server, keyed by record path.
+async def read_record_stamps(instance: RedisServerClient, table: str = "") -> dict[str, str]:
+    """Return the version stamp of each record on this server, or of those in one table, by path.
 
     A record that exists throughout the call is included, with a stamp at least as new as at the start.
 
@@ -56,7 +56,7 @@ async def read_record_stamps(instance: RedisServerClient) -> dict[str, str]:
         RedisNoReplyError: no reply in time.
         RedisRefusalError: the server refused.
     """
-    scan = _StampScan(instance)
+    scan = _StampScan(instance, f"{table}/" if table else "")
     while not await instance.exchange_bulk(scan.read_page):
         pass
     return scan.stamps
@@ -65,7 +65,8 @@ async def read_record_stamps(instance: RedisServerClient) -> dict[str, str]:
 class _StampScan:
     """One pass over the stamps of a server, in pages."""
 
-    def __init__(self, instance: RedisServerClient) -> None:
+    def __init__(self, instance: RedisServerClient, prefix: str) -> None:
+        self._prefix = prefix
         self.stamps: dict[str, str] = {}
         self._key, _values_key = instance.keyspace.shared_record_keys
         self._page = AdaptivePageSize(
@@ -83,9 +84,11 @@ class _StampScan:
             raise RedisError("the connection was replaced")
         self._connection, sent_at = connection, clock.now_ns()
         cursor, fields = await self._request_page(connection)
-        self.stamps.update(zip(fields[::2], fields[1::2], strict=True))
+        pairs = zip(fields[::2], fields[1::2], strict=True)
+        self.stamps.update((path, stamp) for path, stamp in pairs if path.startswith(self._prefix))
         chars = sum(map(len, fields))
-        self._page.on_page(chars, clock.now_ns() - sent_at)
+        # A filtered page is nearly empty. Counted by its content, it would never grow.
+        self._page.on_page(self._page.size if self._prefix else chars, clock.now_ns() - sent_at)
         self._stamp_chars = max(STAMP_DIGITS, 2 * chars // len(fields)) if fields else self._stamp_chars
         self._scanned_chars += max(chars, MAX_KEY_CHARS)  # an empty page counts too
         if self._scanned_chars > MAX_SCANNED_CHARS:
@@ -95,8 +98,9 @@ class _StampScan:
 
     async def _request_page(self, connection: RedisConnection) -> tuple[str, list[str]]:
         count = max(1, self._page.size // self._stamp_chars)
+        match = ("MATCH", f"{self._prefix}*") if self._prefix else ()
         try:
-            reply = await connection.execute("HSCAN", self._key, self._cursor, "COUNT", str(count))
+            reply = await connection.execute("HSCAN", self._key, self._cursor, "COUNT", str(count), *match)
         except ResponseError:
             # An ACL that was written for version 0.3 or earlier lacks HSCAN.
             return "0", require_strings(await connection.execute("HGETALL", self._key))

@@ -19,6 +19,10 @@ class ServerReplicationState:
     """The next request for each path. It stays queued until the server has replied."""
     wakeup: asyncio.Event = field(default_factory=asyncio.Event)
     needs_sync: bool = True
+    tables_to_sync: set[str] = field(default_factory=set)
+    """The tables that must be compared with the server's, even if no full sync is due."""
+    paths_to_read: set[str] = field(default_factory=set)
+    """Single records to read. They wait for the queue to empty, where they would replace a write."""
     is_syncing: bool = False
     has_synced: bool = False
     has_failed: bool = False
@@ -39,8 +43,10 @@ class ServerReplicationState:
 
     @property
     def is_current(self) -> bool:
-        """Whether this Redis server is in sync: no record is queued, and no full sync is due or running."""
-        return not (self.queue or self.needs_sync or self.is_syncing)
+        """Whether this Redis server is in sync: no record is queued, and no sync is due or running."""
+        return not (
+            self.queue or self.needs_sync or self.tables_to_sync or self.paths_to_read or self.is_syncing
+        )
 
     @property
     def keeps_failing(self) -> bool:

@@ -162,6 +162,20 @@ class SharedRecordStore:
             replica.needs_sync = True
             replica.wakeup.set()
 
+    async def write_then_read(
+        self, paths: Collection[str], tables: Collection[str], timeout_s: float
+    ) -> bool:
+        """Store all local changes on a majority, and then read these records and tables from that majority.
+
+        If two nodes do so at once, at least one reads the other's changes. Return False on timeout.
+        """
+        for replica in self._replicas.values():
+            if not replica.needs_sync:  # a full sync that has yet to begin reads them anyway
+                replica.paths_to_read.update(paths)
+                replica.tables_to_sync.update(tables)
+                replica.wakeup.set()
+        return await self.wait_replicated(timeout_s)
+
     async def sync_before_change(self) -> None:
         """Fetch the latest records from a majority of the Redis servers, before an operator changes one.
 
@@ -261,9 +275,6 @@ class SharedRecordStore:
     def _records(self) -> Iterator[SharedRecord]:
         return (record for table in self._tables.values() for record in table.records.values())
 
-    def _stamps(self) -> dict[str, str]:
-        return {path: stamp for table in self._tables.values() for path, stamp, _ in table.records.values()}
-
     def _on_change(self, record: SharedRecord, is_local: bool) -> None:  # noqa: FBT001 - a callback
         if is_local or not self._is_applying_file:
             self._file.add(record)
@@ -329,18 +340,32 @@ class SharedRecordStore:
         while not replica.is_current:
             if replica.queue:
                 await self._send_batch(replica, page)
-                continue
-            replica.needs_sync, replica.is_syncing = False, True
-            stamps = await read_record_stamps(replica.instance)
-            replica.is_syncing = False
-            # Sorting puts the few disabled jobs, which claims need, before histories and output.
-            for path in sorted(self._paths_to_sync(stamps)):
-                if self._table_of(path) is not None:  # other tables belong to a newer release
-                    self._reconcile(replica, path, stamps.get(path, ""))
+            elif replica.paths_to_read:
+                for path in sorted(replica.paths_to_read):
+                    replica.enqueue("read", SharedRecord(path, "", ""))
+                replica.paths_to_read.clear()
+            elif replica.needs_sync:
+                replica.needs_sync = False
+                replica.tables_to_sync.clear()
+                await self._compare_stamps(replica)
+            else:
+                await self._compare_stamps(replica, replica.tables_to_sync.pop())
 
-    def _paths_to_sync(self, stamps: dict[str, str]) -> set[str]:
+    async def _compare_stamps(self, replica: ServerReplicationState, only: str = "") -> None:
+        """Queue the requests that bring all tables in sync with a server, or `only` that table."""
+        replica.is_syncing = True
+        stamps = await read_record_stamps(replica.instance, only)
+        replica.is_syncing = False
+        # Sorting puts the few disabled jobs, which claims need, before histories and output.
+        for path in sorted(self._paths_to_sync(stamps, only)):
+            if self._table_of(path) is not None:  # other tables belong to a newer release
+                self._reconcile(replica, path, stamps.get(path, ""))
+
+    def _paths_to_sync(self, stamps: dict[str, str], only: str) -> set[str]:
         """Return the paths of the records that differ from those of a server with these stamps."""
-        paths = {path for path, _ in stamps.items() ^ self._stamps().items()}
+        records = self._tables[only].records.values() if only else self._records()
+        own_stamps = {path: stamp for path, stamp, _ in records}
+        paths = {path for path, _ in stamps.items() ^ own_stamps.items()}
         if self._has_older_agent():
             # That agent would delete these records again after every sync. They stay in memory and on disk.
             for table in self._tables.values():

@@ -35,7 +35,7 @@ from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.resolver import CachingDnsResolver
 from leader.redis_client.tls_contexts import get_tls_context
 
-MAX_REPLY_BYTES = 6_291_456
+MAX_REPLY_BYTES = 8_388_608
 """Enough for the largest reply: the stamps of all shared records, from a server that forbids HSCAN."""
 
 MAX_MESSAGE_BYTES = 65_536

@@ -183,21 +183,21 @@ VETO_MUTANTS = (
     in_claim_checks(
         "a running run in the history is ignored",
         "veto-manual-run",
-        "if not request.overlaps and tick.has_read_majority():",
+        "if tick.has_read_majority():",
         "if False:",
     ),
     in_claim_checks(
         "an allowed overlap is vetoed",
         "veto-overlap-allowed",
-        "not request.overlaps and tick.has",
-        "tick.has",
+        "store.waiting_run if request.overlaps else store",
+        "store",
         by_seeds=True,
     ),
     in_claim_checks(
         "an overlap is vetoed before the instances are read",
         "veto-overlap-ended",
-        " and tick.has_read_majority():",
-        ":",
+        "if tick.has_read_majority():",
+        "if True:",
     ),
     in_history_store(
         "a lost node's run vetoes",

@@ -108,9 +108,9 @@ class SimulatedRedisClient:
                 self.on_record(record)
         return records
 
-    async def read_record_stamps(self) -> dict[str, str]:
+    async def read_record_stamps(self, table: str) -> dict[str, str]:
         """Return the stamps of the server's shared records, by path."""
-        return {path: stamp for path, stamp, _ in await self.call_records(())}
+        return {path: stamp for path, stamp, _ in await self.call_records(()) if path.startswith(table)}
 
     async def _send(self, kind: str, timeout_ns: int, **content: object) -> ScriptResult:
         """Send a request and return its result.

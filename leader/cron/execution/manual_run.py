@@ -8,7 +8,9 @@ import contextlib
 import os
 import signal
 from collections.abc import Iterator
+from dataclasses import replace
 
+from leader.api.waiting import LOCK_HOLDERS_VARIABLE
 from leader.cron.container.scheduler_context import SchedulerJobContext, scheduler_job_context
 from leader.cron.execution.job_context import JobContext, job_context
 from leader.cron.job_lines import LocalJobCrontabLine
@@ -29,12 +31,14 @@ def run_line(
 
     The command runs in a new session, connected only through pipes, so that another user's code cannot
     reach the caller's terminal. `option` marks its guards: `--manual`, `--force` or `--late=TIME`.
-    The default `context` inherits nothing from this process.
+    The default `context` inherits nothing from this process, except the lock holders that enclose it.
 
     Raises:
         Refused: the line's user or home directory is missing, its shell cannot start, or its output was lost.
     """
     context = context or _default_context(local)
+    if holders := os.environ.get(LOCK_HOLDERS_VARIABLE):
+        context = replace(context, environment={**context.environment, LOCK_HOLDERS_VARIABLE: holders})
     arguments, stdin = shell_arguments(local, option)
     decoder = OutputTextDecoder()
     try:

@@ -36,6 +36,7 @@ from leader.inventory.routes import register_inventory_routes, register_scanned_
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.trend_service import register_job_trend_route
+from leader.job_history.waiting.routes import register_turn_route
 from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobStatusReport, JobTrendReport
@@ -317,6 +318,7 @@ def fake_router(source: "FakeSource") -> Router:
         history_in_memory(), source.run_control, driver, lambda _: source.term, permissions
     )
     attempts.register(router.feature("job_control"))
+    register_turn_route(router.feature("job_control"), source.node, lambda _: asyncio.sleep(0), permissions)
     register_mute_routes(router.feature("job_control"), SimpleNamespace(), permissions)
     AlertRoutes(lambda: alerts, source.refresh_runs, permissions).register(router.feature("alerts"))
     safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))

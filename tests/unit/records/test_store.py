@@ -28,7 +28,7 @@ class FakeServer:
     stored = ABSENT
     is_failing = False
 
-    async def read_stamps(self, _instance):
+    async def read_stamps(self, _instance, _table):
         if self.is_failing:
             raise RedisNoReplyError(RedisProblem(RedisProblemKind.TIMEOUT, "no reply"))
         return {PATH: self.stored.stamp} if self.stored.stamp else {}

@@ -1,0 +1,104 @@
+"""The rules by which a waiting run is cancelled, and by which its parent counts as successful.
+
+The obvious test of a parent is its last result. But that is yesterday's success if today's run was missed, or
+if both lines are due in the same minute and cron calls the parent second. So the parent's schedule selects
+the run that must have succeeded. Times are Unix milliseconds.
+"""
+
+from collections.abc import Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from leader.base.durations import DAY_MS, HOUR_MS
+from leader.job_history.retry_rules import is_affected_by, is_later_start
+from leader.model.gap import DEFAULT_GAP_MS, MAX_CLOCK_LAG_MS
+from leader.model.inventory import GuardedCrontabLine
+from leader.model.job_history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import DISABLED, SKIPPED, RunState
+from leader.model.schedule import YEAR_MS
+from leader.model.stop_causes import StopCause
+
+
+class Obstacle(NamedTuple):
+    """The reason why a run may not start now. With a `StopCause`, it never will."""
+
+    reason: str
+    cause: str = ""
+    parent: str = ""
+
+
+REPLACED = Obstacle("another run of the job has replaced it", StopCause.CANCELLED)
+
+
+def find_cancellation(
+    job: JobHistory, run: JobHistoryEntry, disable: JobDisableRecord | None
+) -> Obstacle | None:
+    """Return the reason why a waiting run is no longer wanted, if any."""
+    if is_affected_by(disable, run):
+        return Obstacle("the job was disabled", StopCause.CANCELLED)
+    is_replaced = not run.is_manual and any(_replaces(other, run) for other in job.runs)
+    return REPLACED if is_replaced else None
+
+
+def _replaces(other: JobHistoryEntry, run: JobHistoryEntry) -> bool:
+    # An operator who has lost patience must not get a second run.
+    if other.is_manual:
+        return other.state == RunState.DONE and other.order_ms > run.order_ms
+    # This is a rerun, but the first start was only cut off.
+    if run.is_late and other.state == RunState.DONE and other.is_same_tick(run):
+        return True
+    # Later calls are skipped while a run waits, unless the cluster has given up its silent node.
+    return is_later_start(other, run) and not other.is_cancelled
+
+
+class ParentState(Enum):
+    """What has become of the run that a job needs."""
+
+    SUCCEEDED = auto()
+    RUNNING = auto()
+    FAILED = auto()
+    UNKNOWN = auto()
+    """It is unrecorded, missed or interrupted. Each of these can still change."""
+
+
+def latest_due_ms(lines: Sequence[GuardedCrontabLine], tick_ms: int) -> int | None:
+    """Return when a parent with these lines was last due for a call at `tick_ms`, if that is known."""
+    until_ms = tick_ms + MAX_CLOCK_LAG_MS  # the call may be slightly early
+    predictable = [line for line in lines if line.is_predictable]
+    # Schedules can only be searched forwards, and a year of a frequent one would take long.
+    for span_ms in (HOUR_MS, DAY_MS, JOB_EXPIRY_MS, YEAR_MS):
+        if times := [at for line in predictable for at in line.due_times(until_ms - span_ms, until_ms)]:
+            return max(times)
+    return None
+
+
+def scheduled_parent_state(parent: JobHistory, due_ms: int) -> ParentState:
+    """Return the state of a parent's run that was due at `due_ms`. A later run can stand in for it."""
+    runs = [run for run in parent.runs if run.tick_ms >= due_ms - (0 if run.is_manual else MAX_CLOCK_LAG_MS)]
+    # A skipped run never gets a result. The run that was active, and so caused the skip, takes its place.
+    if runs and runs[-1].state == SKIPPED:
+        earlier = (run for run in parent.runs if run.order_ms < runs[-1].order_ms)
+        runs += [run for run in earlier if run.is_scheduled_start or run.is_manual][:1]
+    return _state_of(runs)
+
+
+def unscheduled_parent_state(parent: JobHistory, child: JobHistory, called_ms: int) -> ParentState:
+    """Return whether a parent without a known schedule has succeeded since its child last did."""
+    since_ms = child.last_success.wall_end_ms if child.last_success else 0
+    if any(run.state == RunState.DONE and run.wall_end_ms > since_ms for run in parent.runs):
+        return ParentState.SUCCEEDED
+    # An old failure decides nothing, since the parent's next call may be about to arrive.
+    recent = (run for run in parent.runs if run.wall_end_ms > called_ms - DEFAULT_GAP_MS)
+    return _state_of([*parent.running, *(run for run in recent if run.state != RunState.DONE)])
+
+
+def _state_of(runs: Sequence[JobHistoryEntry]) -> ParentState:
+    """Return the best state that any of these runs has. The newest comes first."""
+    states = [run.state for run in runs if run.state not in (SKIPPED, RunState.TAKEN)]
+    if RunState.DONE in states:
+        return ParentState.SUCCEEDED
+    if RunState.RUNNING in states:
+        return ParentState.RUNNING
+    is_final = states and states[0] in (RunState.FAILED, RunState.STOPPED, DISABLED)
+    return ParentState.FAILED if is_final else ParentState.UNKNOWN
