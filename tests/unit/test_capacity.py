@@ -202,6 +202,7 @@ def test_manual_states_the_current_limits() -> None:
         "jobs with saved output": OUTPUT_SCHEMA.max_records,
         "jobs with deleted output": OUTPUT_DELETION_SCHEMA.max_records,
         "jobs with retried, stopped or tolerated runs": RUN_DETAILS_SCHEMA.max_records,
+        "pairs of a job and a node with a lock, parent, rerun or time setting": TICKET_SCHEMA.max_records,
         "connections of running jobs on a node": HttpServerLimits().job_streams,
         "calls waiting on a node": HttpServerLimits().job_waiting,
     }

@@ -2,9 +2,9 @@
 
 The obvious way is to let the leader hand out locks. But a run stays on its node after a hand-over, and jobs
 of different elections can share a lock. So each node decides for its own runs: it marks a ticket as active on
-a majority, then reads all tickets from that majority, and starts the run only if no rival shows. Two majorities
-share a server, so of two rivals at least one sees the other. If both do, both go back to the queue, where the
-earlier call is first.
+a majority, then reads all tickets from that majority, and starts the run only if no rival shows.
+Two majorities share a server, so of two rivals at least one sees the other. If both do, both go back to the
+queue, where the earlier call is first.
 """
 
 from collections.abc import Callable, Collection
