@@ -53,7 +53,6 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
     features: AgentFeatures,
 ) -> ClusterState:
     """Collect the snapshot. `rejection` is the reason why the Redis servers reject this node, if they do."""
-    disables = ((name.partition(":"), disable) for name, disable in jobs.history.disables.items())
     others = [entry for node, (_, entry) in registry.nodes().items() if node != status.node]
     return ClusterState(
         view=status,
@@ -66,7 +65,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         recently_seen=registry.seen_since(clock.now_ns() - NODE_RETURN_TIMEOUT_NS),
         last_seen_ms_ago=registry.last_seen_ms_ago(clock.now_ns()),
         known_candidates=known_candidates,
-        disables={(job, election): disable for (job, _, election), disable in disables if disable},
+        disable_of=jobs.history.disable_of,
         removed_jobs=jobs.removed_jobs,
         run_details=jobs.run_control.find_details,
         run_ticket=jobs.history.tickets.get,

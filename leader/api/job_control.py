@@ -21,6 +21,8 @@ from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import quote
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import (
+    ActiveRunReport,
+    AllJobsChangeResult,
     CatchUpReport,
     JobOutputView,
     JobRunNotes,
@@ -191,6 +193,26 @@ def change_job(
     """
     body = {"election": election, "reason": reason, "for_ms": for_ms}
     return _request(client, JobChangeResult, f"/v1/jobs/{quote(job)}/{action}", body)
+
+
+def disable_all_jobs(client: AgentClientBase, reason: str, for_ms: int | None) -> AllJobsChangeResult:
+    """Disable all jobs, including those that are deployed later. It can fail like `change_job`."""
+    return _request(client, AllJobsChangeResult, "/v1/all-jobs/disable", {"reason": reason, "for_ms": for_ms})
+
+
+def enable_all_jobs(client: AgentClientBase) -> AllJobsChangeResult:
+    """Undo `disable_all_jobs`. It can fail like `change_job`."""
+    return _request(client, AllJobsChangeResult, "/v1/all-jobs/enable", {})
+
+
+def fetch_active_runs(client: AgentClientBase) -> ActiveRunReport:
+    """Fetch the runs that may be active on any node, except those of the job that calls this.
+
+    Raises:
+        LeaderError: the agent cannot tell, or is unreachable or outdated.
+    """
+    body = {"within_job": os.environ.get("LEADER_JOB"), "within_election": os.environ.get("LEADER_ELECTION")}
+    return _request(client, ActiveRunReport, "/v1/all-jobs/active-runs", body)
 
 
 def set_mute(client: AgentClientBase, job: str | None, for_ms: int, reason: str) -> MuteChangeResult:

@@ -1,12 +1,20 @@
 """`leader job`: read a job's past runs and output, or run, stop, disable, enable or clear it."""
 
 import time
+from collections.abc import Iterable
 from typing import Annotated
 
 import typer
 
 from leader.api.client import Client
-from leader.api.job_control import JobChangeResult, change_job, fetch_job_status
+from leader.api.job_control import (
+    JobChangeResult,
+    change_job,
+    disable_all_jobs,
+    enable_all_jobs,
+    fetch_active_runs,
+    fetch_job_status,
+)
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.cli.catch_up import catch_up_missed_runs
@@ -17,20 +25,24 @@ from leader.cli.job_log.runs import LISTING_TIMEOUT, require_job_name
 from leader.cli.job_run import run_job
 from leader.cli.output import print_note
 from leader.cron.job_lines import job_line_text
-from leader.errors import Refused, UsageError
+from leader.errors import AgentUnreachable, Refused, UsageError
 from leader.jobs.line_name import looks_generated
 from leader.jobs.options import parse_duration_option
 from leader.model.inventory import CronGuardCommand
-from leader.model.job_status import JobStatus
+from leader.model.job_status import ActiveRun, AllJobsChangeResult, JobStatus
 from leader.model.run_log import DEFAULT_LISTED_RUNS
 
 job = typer.Typer(rich_markup_mode=None)
 
 STOP_POLL_S = 0.2
+IDLE_POLL_S = 2
 
 
 JobArgument = Annotated[
     str, typer.Argument(help="The job's name, from `leader jobs`.", metavar="JOB", callback=require_job_name)
+]
+OptionalJobArgument = Annotated[
+    str | None, typer.Argument(help="The job's name, from `leader jobs`.", metavar="JOB", show_default=False)
 ]
 ElectionOption = Annotated[
     str | None,
@@ -184,21 +196,38 @@ def catch_up(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT
     raise typer.Exit(catch_up_missed_runs(make_client(socket, timeout)))
 
 
-@job.command(short_help="Skip a job's scheduled runs on all nodes.")
-def disable(
-    name: JobArgument,
+@job.command(short_help="Skip the scheduled runs of one job or of all.")
+def disable(  # noqa: PLR0913, PLR0917 - one for each option
+    name: OptionalJobArgument = None,
+    all_jobs: bool = typer.Option(False, "--all", help="Disable all jobs, including those deployed later."),
+    wait: str | None = typer.Option(
+        None, "--wait", help="With --all, wait this long for all runs to end.", metavar="D"
+    ),
     for_: str | None = typer.Option(None, "--for", help="Enable the job after this time.", metavar="D"),
     reason: str = typer.Option("", "--reason", help="The reason, which everyone can read.", metavar="TEXT"),
     election: ElectionOption = None,
     socket: SocketOption = "",
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
-    """Skip a job's scheduled runs on all nodes, even across reboots. A run in progress continues."""
-    for_ms = parse_for_option(for_)
+    """Skip a job's scheduled runs on all nodes, even across reboots. A run in progress continues.
+
+    A run that still waits for its turn is cancelled. --all stops neither services nor is-leader lines.
+    If a run may still be active after --wait, the command exits 1, and the jobs stay disabled.
+    """
+    _check_selection(name, election, all_jobs=all_jobs)
+    if wait is not None and not all_jobs:
+        raise UsageError("--wait works only with --all")
+    for_ms, wait_ms = parse_for_option(for_), parse_duration_option("--wait", wait)
     if for_ms == 0:
         raise UsageError("--for is zero: leave it out to disable the job until it is enabled")
-    result = change_job(make_client(socket, timeout), "disable", name, election, reason=reason, for_ms=for_ms)
-    period = f"for {for_}" if for_ms else f"until `leader job enable {name}`"
+    agent = make_client(socket, timeout)
+    period = f"for {for_}" if for_ms else f"until `leader job enable {name or '--all'}`"
+    if name is None:
+        _print_all_disabled(disable_all_jobs(agent, reason, for_ms), period)
+        if wait_ms is not None:
+            _wait_until_idle(agent, wait_ms)
+        return
+    result = change_job(agent, "disable", name, election, reason=reason, for_ms=for_ms)
     _print_result(result, f"{name} is disabled on all nodes {period}")
     if nodes := sorted({run.node for status in result.jobs for run in status.running}):
         print_note(
@@ -211,16 +240,89 @@ def disable(
         )
 
 
-@job.command(short_help="Let a disabled job run again.")
+def _check_selection(name: str | None, election: str | None, *, all_jobs: bool) -> None:
+    if all_jobs and (name is not None or election is not None):
+        raise UsageError("--all applies to every job in every election: leave out the job and --election")
+    if name is not None:
+        require_job_name(name)
+    elif not all_jobs:
+        raise UsageError("name a job from `leader jobs`, or use --all")
+
+
+def _print_all_disabled(result: AllJobsChangeResult, period: str) -> None:
+    _print_result(result, f"all jobs are disabled on all nodes {period}")
+    print_note("services and is-leader lines continue")
+    if result.older_nodes:
+        print_note(
+            f"warning: the older version of leader on {', '.join(result.older_nodes)} would still run "
+            "a new job, or one whose own disable expires: upgrade it"
+        )
+    if result.cancelled_runs:
+        print_note(f"these waiting runs are cancelled: {_list_runs(result.cancelled_runs)}")
+    if result.active_runs:
+        print_note(f"these runs continue: {_list_runs(result.active_runs)}")
+
+
+def _wait_until_idle(agent: Client, wait_ms: int) -> None:
+    """Wait until no run is active, apart from the calling job.
+
+    Raises:
+        Refused: the time is up, or the jobs are no longer disabled.
+    """
+    deadline_ns, was_idle = now_ns() + wait_ms * MILLISECOND_NS, False
+    while True:
+        obstacle = _find_obstacle(agent)
+        # One check is not enough: a claim that was in flight at the disable still starts its job.
+        if was_idle and not obstacle:
+            print("no run is active")
+            return
+        if obstacle and now_ns() >= deadline_ns:
+            raise Refused(f"--wait has timed out, and the jobs stay disabled; {obstacle}")
+        was_idle = not obstacle
+        time.sleep(IDLE_POLL_S)
+
+
+def _find_obstacle(agent: Client) -> str:
+    """Return why a run may be active, or "" if none is. Raise `Refused` if new runs can start."""
+    try:
+        report = fetch_active_runs(agent)
+    except (AgentUnreachable, Refused) as error:
+        return f"it is unknown whether a run is active: {error}"
+    if not report.is_disabled:
+        raise Refused(
+            "the jobs were enabled during --wait, by the end of --for or by `leader job enable --all`"
+        )
+    obstacle = f"still active: {_list_runs(report.active_runs)}" if report.active_runs else ""
+    if silent := sorted({run.node for run in report.active_runs if run.is_silent}):
+        obstacle += f"; no agent responds on {', '.join(silent)}: if a run has ended there, clear its job"
+    return obstacle
+
+
+def _list_runs(runs: Iterable[ActiveRun]) -> str:
+    return ", ".join(dict.fromkeys(f"{run.job} on {run.node}" for run in runs))
+
+
+@job.command(short_help="Let a disabled job run again, or undo disable --all.")
 def enable(
-    name: JobArgument,
+    name: OptionalJobArgument = None,
+    all_jobs: bool = typer.Option(False, "--all", help="Undo disable --all; individual disables stay."),
     election: ElectionOption = None,
     socket: SocketOption = "",
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
     """Let a disabled job run on schedule again. Skipped runs are not made up."""
+    _check_selection(name, election, all_jobs=all_jobs)
+    if name is None:
+        _print_all_enabled(enable_all_jobs(make_client(socket, timeout)))
+        return
     result = change_job(make_client(socket, timeout), "enable", name, election)
     _print_result(result, f"{name} is enabled" if result.changed else f"{name} was not disabled")
+
+
+def _print_all_enabled(result: AllJobsChangeResult) -> None:
+    _print_result(result, "the jobs are enabled" if result.changed else "no job was disabled with --all")
+    if result.disabled_jobs:
+        print_note(f"these jobs were disabled individually, and stay so: {', '.join(result.disabled_jobs)}")
 
 
 @job.command(short_help="End a job's current alert, or hide a removed job.")
@@ -241,7 +343,7 @@ def clear(
         _print_result(result, f"{name} is cleared" if result.changed else f"{name} has no failure to clear")
 
 
-def _print_result(result: JobChangeResult, message: str) -> None:
+def _print_result(result: JobChangeResult | AllJobsChangeResult, message: str) -> None:
     print(message, flush=True)
     if result.warning:
         print_note(f"warning: {result.warning}")

@@ -1,10 +1,10 @@
 """The stored formats of job histories, disabled jobs, stop requests, job output and its deletions.
 
-Each is a JSON array under the key `job:election`. Decoders get untrusted data.
+Each is a JSON array, and those of one job have the key `job:election`. Decoders get untrusted data.
 """
 
 from base64 import b64decode, b64encode
-from dataclasses import astuple
+from dataclasses import astuple, replace
 from typing import Any
 
 from leader.base import clock
@@ -26,7 +26,7 @@ from leader.model.job_history import (
     JobHistory,
     JobHistoryEntry,
 )
-from leader.model.job_status import MAX_REASON_CHARS, JobDisableRecord
+from leader.model.job_status import ALL_JOBS_MARK, MAX_REASON_CHARS, JobDisableRecord
 from leader.model.output_deletions import OutputDeletion
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.records.model import ACTIVE_PRIORITY, ReplicatedTableSchema, SharedRecord
@@ -49,6 +49,15 @@ class FailedRunOutput:
     user: str
     truncated: bool
     data: bytes
+
+
+@immutable
+class AllJobsSwitch:
+    """The latest `leader job disable --all`. It is kept after its end, since it cancels late runs."""
+
+    disable: JobDisableRecord
+    is_on: bool = True
+    """False after `enable --all`. Unlike `until_ms`, this also works on a node whose clock is behind."""
 
 
 def record_key(key: JobKey) -> str:
@@ -115,9 +124,7 @@ def _history_priority(history: JobHistory) -> int:
     return _LONG_GAP_PRIORITY if start is not None and start.gap_ms > DEFAULT_GAP_MS else _DEFAULT_PRIORITY
 
 
-def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
-    if values is None:
-        return None
+def _decode_disable(values: list[Any]) -> JobDisableRecord:
     since_ms, until_ms, reason, user, node = values
     return JobDisableRecord(
         require_timestamp_ms(since_ms),
@@ -132,6 +139,16 @@ def _unreadable_disable(record: SharedRecord) -> JobDisableRecord:
     """Keep a job disabled if its record cannot be decoded, because the record may forbid a start."""
     reason = "its disable record cannot be read: use leader job enable, or disable it again"
     return JobDisableRecord(min(record.version, clock.MAX_WALL_MS), None, reason, "unknown", "unknown")
+
+
+def _decode_switch(values: list[Any]) -> AllJobsSwitch:
+    disable, is_on, *_ = values  # a newer release may append fields
+    return AllJobsSwitch(_decode_disable(disable), is_on is not False)
+
+
+def _unreadable_switch(record: SharedRecord) -> AllJobsSwitch:
+    reason = "the record cannot be read: use leader job enable --all"
+    return AllJobsSwitch(replace(_unreadable_disable(record), reason=reason, user="unknown" + ALL_JOBS_MARK))
 
 
 def _encode_output(output: FailedRunOutput) -> object:
@@ -166,12 +183,15 @@ DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTable
     MAX_JOBS,
     4096,
     lambda disable: astuple(disable) if disable else None,
-    _decode_disable,
+    lambda values: None if values is None else _decode_disable(values),
     is_pinned=lambda disable: disable is not None and disable.applies_at(clock.wall_ms()),
     fallback=_unreadable_disable,
     old_max_records=2000,
 )
 """The value is None after the job was enabled."""
+DISABLE_ALL_SCHEMA: ReplicatedTableSchema[AllJobsSwitch] = ReplicatedTableSchema(
+    "disabled-all", 1, 2 * DISABLE_SCHEMA.max_chars, astuple, _decode_switch, fallback=_unreadable_switch
+)
 OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
     "output",
     MAX_LINES,

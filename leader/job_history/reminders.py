@@ -5,17 +5,23 @@ from leader.base.steps import Steps
 from leader.job_history.removed_jobs import RemovedJobs
 from leader.job_history.store import JobHistoryStore
 from leader.model.job_history import JobHistory
+from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord
+from leader.model.mutes import format_remaining
 from leader.problems.model import list_names, names_are
 
 
 def describe_inactive_jobs(
     history: JobHistoryStore, removed_jobs: RemovedJobs, now_ms: int
 ) -> Steps[list[str]]:
-    """Name the jobs that are disabled without an end, and the named jobs that were removed within a day."""
-    disabled, removed = set(), set()
+    """Describe `disable --all`, the disables without an end, and the named jobs removed within a day."""
+    disabled, exempt, removed = set(), set(), set()
+    switch = history.disabled_jobs.switch_at(now_ms)
     for name, disable in list(history.disables.items()):
         job, _, election = name.partition(":")
-        if disable and disable.until_ms is None and (job, election) not in removed_jobs:
+        if switch and (disable is None or disable.is_for_all_jobs):
+            if history.disabled_jobs.is_exempt(name, switch):
+                exempt.add(job)
+        elif disable and disable.until_ms is None and (job, election) not in removed_jobs:
             disabled.add(job)
         yield
     for key in removed_jobs.recorded_keys():
@@ -25,10 +31,21 @@ def describe_inactive_jobs(
         yield
     if removed:  # a job that has moved to another election is removed only from its old one
         removed -= {job for job, _ in history.crontabs.job_keys()}
-    sentences = [f"{names_are(sorted(disabled))} disabled indefinitely"] if disabled else []
+    sentences = [_describe_switch(switch, sorted(exempt), now_ms)] if switch else []
+    if disabled:
+        sentences.append(f"{names_are(sorted(disabled))} disabled indefinitely")
     if removed:
         sentences.append(f"{list_names(sorted(removed))} left all crontabs in the last 24 hours")
     return sentences
+
+
+def _describe_switch(switch: JobDisableRecord, exempt: list[str], now_ms: int) -> str:
+    jobs = f"all jobs except {list_names(exempt)}" if exempt else "all jobs"
+    period = "until `leader job enable --all`"
+    if switch.until_ms is not None:
+        period = f"for {format_remaining(switch.until_ms - now_ms)}"
+    reason = f": {switch.reason}" if switch.reason else ""
+    return f"{jobs} are disabled {period} ({switch.user.removesuffix(ALL_JOBS_MARK)}{reason})"
 
 
 def _was_cleared(job: JobHistory) -> bool:

@@ -34,6 +34,7 @@ MAX_MATCHES, MAX_SIMILAR_NAMES, MIN_SIMILARITY = 5, 3, 0.6
 JobAction = Callable[
     [JobManagementService, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
 ]
+AllJobsAction = Callable[[JobManagementService, JsonRequestBody, PeerCredentials], Awaitable[object]]
 
 
 class JobListRoutes:
@@ -104,7 +105,7 @@ class JobListRoutes:
 
 
 class JobControlRoutes:
-    """The routes for an operator's actions on a job. The service is looked up for each request."""
+    """The routes for an operator's actions on jobs. The service is looked up for each request."""
 
     def __init__(self, service: Callable[[], JobManagementService], permissions: ApiPermissions) -> None:
         self._service = service
@@ -114,6 +115,22 @@ class JobControlRoutes:
         """Register the routes."""
         for action in ACTIONS:
             routes.post("/v1/jobs/{job+}/" + action, partial(self._act, action), reason="needs permission")
+        act, reason = self._act_on_all, "needs permission"
+        routes.post("/v1/all-jobs/disable", partial(act, _disable_all), reason=reason)
+        routes.post("/v1/all-jobs/enable", partial(act, _enable_all), reason=reason)
+        # It changes nothing, but it starts a sync, which not every reader may do.
+        routes.post("/v1/all-jobs/active-runs", partial(act, _active_runs), reason=reason)
+
+    def _act_on_all(self, action: AllJobsAction, request: HttpRequest) -> HttpResponse:
+        peer = request.peer
+        denial = self._permissions.control_denial_reason(peer)
+        if peer is None or denial:
+            return self._permissions.deny(request, denial)
+
+        async def execute() -> HttpResponse:
+            return json_response(200, await action(self._service(), JsonRequestBody(request.body), peer))
+
+        return self._respond(request, execute)
 
     def _act(self, action: str, request: HttpRequest, job: str) -> HttpResponse:
         """Check the client's permission at once, and run the action asynchronously."""
@@ -122,10 +139,12 @@ class JobControlRoutes:
         # The job's own user may read its output, so the service checks the permission for `logs`.
         if peer is None or (denial and action != "logs"):
             return self._permissions.deny(request, denial)
+        return self._respond(request, lambda: _execute(self._service(), ACTIONS[action], job, request, peer))
 
+    def _respond(self, request: HttpRequest, execute: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
         async def produce() -> HttpResponse:
             try:
-                return await _execute(self._service(), ACTIONS[action], job, request, peer)
+                return await execute()
             except BadRequestError as error:
                 return error_response(400, str(error))
             except PermissionError as error:
@@ -180,15 +199,35 @@ def _no_such_job(service: JobManagementService, name: str) -> Steps[HttpResponse
     return json_response(404, {"error": f"there is no job {name!r}: {advice}", "matches": matches})
 
 
-async def _disable(
-    service: JobManagementService, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
-) -> object:
+def _parse_disable(body: JsonRequestBody) -> tuple[str, int | None]:
+    """Return the reason and the duration of a disable."""
     for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
     if for_ms == 0:
         raise BadRequestError(
             "for_ms must be more than 0: leave it out to disable the job until it is enabled"
         )
-    warning = await service.disable(jobs, body.text("reason", MAX_REASON_CHARS), for_ms, peer)
+    return body.text("reason", MAX_REASON_CHARS), for_ms
+
+
+async def _disable_all(service: JobManagementService, body: JsonRequestBody, peer: PeerCredentials) -> object:
+    return await service.disable_all(*_parse_disable(body), peer)
+
+
+async def _enable_all(service: JobManagementService, _body: JsonRequestBody, peer: PeerCredentials) -> object:
+    return await service.enable_all(peer)
+
+
+async def _active_runs(
+    service: JobManagementService, body: JsonRequestBody, _peer: PeerCredentials
+) -> object:
+    caller = body.text("within_job", MAX_NAME_LENGTH), body.text("within_election", MAX_NAME_LENGTH)
+    return await service.active_runs(*caller)
+
+
+async def _disable(
+    service: JobManagementService, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
+) -> object:
+    warning = await service.disable(jobs, *_parse_disable(body), peer)
     return _change_result(service, jobs, warning, changed=True)
 
 

@@ -1,5 +1,6 @@
 """Job operations for API clients: status, manual runs, stop, disable, enable, clear and output."""
 
+import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -7,22 +8,29 @@ from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.sanitize import name_argument, printable
-from leader.base.steps import Steps, collect, run_at_once
+from leader.base.scheduling import run_in_slices
+from leader.base.steps import ResultT, Steps, collect, run_at_once
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.job_history.active_runs import find_active_runs
 from leader.job_history.failure_outputs import FailureOutputStore
-from leader.job_history.records import FailedRunOutput, record_key
+from leader.job_history.records import FailedRunOutput
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
+from leader.job_history.retry_rules import is_affected_by
 from leader.job_history.run_control import JobRunControl
 from leader.job_history.status_builder import ClusterCrontabLines, job_status, run_status
 from leader.job_history.store import JobHistoryStore
-from leader.membership.entry import JOB_CAPACITY, JOB_CONTROL, JOB_STOP
+from leader.membership.entry import JOB_CAPACITY, JOB_CONTROL, JOB_STOP, RUN_TICKETS
 from leader.model.faults import FaultText
 from leader.model.inventory import CronGuardCommand
 from leader.model.job_history import FAILURE_STATES, JobHistoryEntry
 from leader.model.job_status import (
+    ALL_JOBS_MARK,
+    ActiveRun,
+    ActiveRunReport,
+    AllJobsChangeResult,
     JobCrontabLineView,
     JobDisableRecord,
     JobOutputView,
@@ -120,13 +128,18 @@ class JobManagementService:
         disable = self.history.disable_of(key, now_ms)
         is_absence_known = are_inventories_known or key in self.removed_jobs
         may_be_scheduled = bool(lines) or (history.was_in_crontab and not is_absence_known)
-        if not (may_be_scheduled or disable) and history.is_expired(now_ms):
+        is_removed = history.was_in_crontab and not may_be_scheduled
+        is_expired = not may_be_scheduled and history.is_expired(now_ms)
+        # `--all` must not bring former jobs back into the lists, and it does not stop an is-leader line.
+        if disable and disable.is_for_all_jobs and (is_removed or is_expired or _is_untracked(lines)):
+            disable = None
+        if is_expired and not disable:
             return None
         return replace(
             job_status(history, alive, with_runs=with_runs),
             lines=lines,
             next_run_ms=min((line.next_run_ms for line in lines if line.next_run_ms), default=None),
-            removed=history.was_in_crontab and not may_be_scheduled,
+            removed=is_removed,
             disabled=disable,
             has_output=self.outputs.get(key) is not None,
         )
@@ -151,10 +164,7 @@ class JobManagementService:
         _require_once(jobs, "be disabled")
         await self._records.sync_before_change()
         self._require_current_nodes("would still run a disabled job")
-        now_ms = clock.wall_ms()
-        disable = JobDisableRecord(
-            now_ms, now_ms + for_ms if for_ms else None, reason, _user(peer), self._node
-        )
+        disable = self._new_disable(reason, for_ms, _user(peer))
         for job in jobs:
             self._set_disable(job, disable)
             self._publish("job-disabled", "a job was disabled", job, peer)
@@ -242,8 +252,12 @@ class JobManagementService:
         await self._records.wait_saved(WRITE_TIMEOUT_S)
         return run
 
+    def _new_disable(self, reason: str, for_ms: int | None, user: str) -> JobDisableRecord:
+        now_ms = clock.wall_ms()
+        return JobDisableRecord(now_ms, now_ms + for_ms if for_ms else None, reason, user, self._node)
+
     def _set_disable(self, job: JobStatus, disable: JobDisableRecord | None) -> None:
-        self.history.disables.put(record_key((job.job, job.election)), disable)
+        self.history.disabled_jobs.put((job.job, job.election), disable, clock.wall_ms())
         self.history.update_protection((job.job, job.election))
 
     def _require_current_nodes(self, consequence: str) -> None:
@@ -259,6 +273,86 @@ class JobManagementService:
         self._event_bus.publish(
             event, message, job=job.job, election=job.election, uid=peer.uid, pid=peer.pid
         )
+
+    # All jobs.
+
+    async def disable_all(
+        self, reason: str, for_ms: int | None, peer: PeerCredentials
+    ) -> AllJobsChangeResult:
+        """Disable the scheduled runs of all jobs, including those that are deployed later."""
+        await self._records.sync_before_change()
+        self._require_current_nodes("would still run a disabled job")
+
+        def change() -> Steps[tuple[list[ActiveRun], list[ActiveRun]]]:
+            jobs = (yield from self.report()).jobs
+            known = [(job.job, job.election) for job in jobs if not (job.removed or _is_untracked(job.lines))]
+            disable = self._new_disable(reason, for_ms, _user(peer) + ALL_JOBS_MARK)
+            runs = yield from self._split_running(disable)
+            self._event_bus.publish("all-jobs-disabled", "all jobs were disabled", uid=peer.uid, pid=peer.pid)
+            yield from self.history.disabled_jobs.disable_all(disable, known)
+            return runs
+
+        cancelled, active = map(tuple, await self._change_all(change()))
+        warning = await self._commit()
+        return AllJobsChangeResult(
+            changed=True,
+            warning=warning,
+            cancelled_runs=cancelled,
+            active_runs=active,
+            older_nodes=self._outdated_nodes(RUN_TICKETS),
+        )
+
+    def _split_running(self, switch: JobDisableRecord) -> Steps[tuple[list[ActiveRun], list[ActiveRun]]]:
+        """Return the runs that disabling all jobs now would cancel, and those that would continue."""
+        cancelled, active = list[ActiveRun](), list[ActiveRun]()
+        for key, run in sorted(self.history.running()):
+            own = self.history.disable_of(key, switch.since_ms)
+            disable = own if own and not own.is_for_all_jobs else switch
+            is_cancelled = self.history.tickets.get(key, run).is_waiting and is_affected_by(disable, run)
+            (cancelled if is_cancelled else active).append(ActiveRun(*key, run.node))
+            yield
+        return cancelled, active
+
+    async def enable_all(self, peer: PeerCredentials) -> AllJobsChangeResult:
+        """Undo `disable_all`. Individual disables stay."""
+        await self._records.sync_before_change()
+        now_ms = clock.wall_ms()
+        if changed := await self._change_all(self.history.disabled_jobs.enable_all(now_ms)):
+            self._event_bus.publish("all-jobs-enabled", "all jobs were enabled", uid=peer.uid, pid=peer.pid)
+        disables = self.history.disables.items()
+        kept = {
+            name.partition(":")[0] for name, disable in disables if disable and disable.applies_at(now_ms)
+        }
+        return AllJobsChangeResult(changed, await self._commit(), disabled_jobs=tuple(sorted(kept)))
+
+    async def _change_all(self, steps: Steps[ResultT]) -> ResultT:
+        """Run one change of all jobs at a time, and to its end, even if its client disconnects."""
+        return await asyncio.shield(run_in_slices(steps, owner=self))
+
+    async def active_runs(self, ignored_job: str, ignored_election: str) -> ActiveRunReport:
+        """Return the runs that may be active, except those of one job. An empty election matches any.
+
+        Raises:
+            Refused: this node may not know all runs.
+        """
+
+        def find() -> Steps[tuple[ActiveRun, ...]]:
+            runs = self._jobs.runs
+            state = self._cluster.state()
+            found = yield from find_active_runs(state, runs.sample_returned_nodes(), runs.silent_for_ns)
+            return tuple(
+                run for run in found if run.job != ignored_job or ignored_election not in ("", run.election)
+            )
+
+        active, is_synced = await run_in_slices(find(), owner=self), True
+        # A lost notification could hide a start. A sync is expensive, so only an empty result gets one.
+        if not active:
+            self._records.request_sync()
+            is_synced = await self._records.wait_replicated(WRITE_TIMEOUT_S)
+            active = await run_in_slices(find(), owner=self)
+        if not (is_synced and self.history.is_current):
+            raise Refused("this node is not in sync with a majority of the Redis servers")
+        return ActiveRunReport(self.history.disabled_jobs.switch_at(clock.wall_ms()) is not None, active)
 
     # Output.
 
@@ -311,8 +405,13 @@ def _user(peer: PeerCredentials) -> str:
     return printable(peer.user, MAX_USER_CHARS)
 
 
+def _is_untracked(lines: Sequence[JobCrontabLineView]) -> bool:
+    """Return whether a job has only is-leader lines, which never call the agent."""
+    return bool(lines) and all(line.guard == CronGuardCommand.IS_LEADER for line in lines)
+
+
 def _require_once(jobs: Sequence[JobStatus], action: str) -> None:
-    if all(job.lines and all(line.guard == CronGuardCommand.IS_LEADER for line in job.lines) for job in jobs):
+    if all(_is_untracked(job.lines) for job in jobs):
         raise Refused(
             f"{jobs[0].job} is guarded by is-leader, so it cannot {action}: use leader once or leader-once"
         )

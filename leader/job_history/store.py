@@ -20,8 +20,8 @@ from leader.claims.history_interface import RecordedRun
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
 from leader.job_history.crontab_jobs import CrontabJobs
+from leader.job_history.disables import DisabledJobs
 from leader.job_history.records import (
-    DISABLE_SCHEMA,
     HISTORY_SCHEMA,
     OLD_MAX_JOB_HISTORIES,
     STOP_REQUEST_SCHEMA,
@@ -79,7 +79,8 @@ class JobHistoryStore:
         """Callbacks that get each changed history. They must not raise: claims depend on the store."""
         self._faults = FaultLog("the history of job %s cannot be updated")
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
-        self.disables = records.table(DISABLE_SCHEMA)
+        self.disabled_jobs = DisabledJobs(records)
+        self.disables = self.disabled_jobs.table
         self._table = records.table(schema)
         self._table.listeners.append(self._on_record)
         self.stop_requests = records.table(STOP_REQUEST_SCHEMA)
@@ -211,23 +212,20 @@ class JobHistoryStore:
 
     def disable_of(self, key: JobKey, wall_ms: int) -> JobDisableRecord | None:
         """Return the operator's request that keeps a job disabled at the given Unix time, if any."""
-        disable = self.disables.get(record_key(key))
-        return disable if disable is not None and disable.applies_at(wall_ms) else None
+        return self.disabled_jobs.disable_of(key, wall_ms)
 
     def is_protected(self, history: JobHistory) -> bool:
         """Return whether a job's history is kept in preference to others when the store is full.
 
-        A job is protected if it is running, disabled, failing or in a crontab.
+        A job is protected if it is running, individually disabled, failing or in a crontab.
 
         A job whose minimum interval between runs exceeds the default is also protected until that interval
         has passed. Shorter intervals need no protection, because the oldest histories are evicted first.
         """
         now_ms, start = clock.wall_ms(), history.last_start
-        if (
-            history.running
-            or self.disable_of(history.key, now_ms)
-            or self.crontabs.is_in_crontab(history.key)
-        ):
+        disable = self.disable_of(history.key, now_ms)
+        is_disabled = disable is not None and not disable.is_for_all_jobs
+        if history.running or is_disabled or self.crontabs.is_in_crontab(history.key):
             return True
         # Once the servers have evicted the start too, nothing else would prevent a run within the gap.
         if start is not None and start.gap_ms > max(DEFAULT_GAP_MS, now_ms - start.tick_ms):
@@ -248,10 +246,8 @@ class JobHistoryStore:
 
     def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
-        # Enabling a job overwrites its disable, so only the record's version shows that there was one.
-        record = self.disables.records.get(record_key(key))
-        was_disabled = record is not None and (record.version >= tick_ms or self.disable_of(key, tick_ms))
-        return bool(was_disabled) or self.for_catch_up(key).cancels_late_run(tick_ms, gap_ms)
+        was_disabled = self.disabled_jobs.was_disabled_since(key, tick_ms)
+        return was_disabled or self.for_catch_up(key).cancels_late_run(tick_ms, gap_ms)
 
     def repeatable_run(self, key: JobKey) -> JobHistoryEntry | None:
         """Return the job's latest run if it was interrupted, and had `LEADER_RERUN`."""

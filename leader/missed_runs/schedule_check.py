@@ -291,8 +291,8 @@ def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> boo
     """
     line = next(iter(sources.values()))
     key = run.job, line.election
-    job, disable = state.jobs.get(key) or JobHistory(key), state.disables.get(key)
-    if disable is not None and disable.since_ms <= run.due_ms and disable.applies_at(run.due_ms):
+    job, disable = state.jobs.get(key) or JobHistory(key), state.disable_of(key, run.due_ms)
+    if disable is not None and disable.since_ms <= run.due_ms:
         return True
     if any(_is_call_for(call, line, run.due_ms) for call in job.runs):
         return True

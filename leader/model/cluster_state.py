@@ -95,7 +95,8 @@ class ClusterState:
     last_seen_ms_ago: Mapping[str, int] = field(default_factory=dict)
     """The time since each node was last alive, including those that have deregistered."""
     known_candidates: KnownCandidates = field(default_factory=dict)
-    disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
+    disable_of: Callable[[JobKey, int], JobDisableRecord | None] = lambda _key, _wall_ms: None
+    """Returns the request that keeps a job disabled at the given Unix time, if any."""
     removed_jobs: Container[JobKey] = ()
     """The jobs that were in no crontab when all crontabs were last known."""
     run_details: Callable[[JobKey, str], RunDetails] = lambda _key, nonce: RunDetails(nonce)

@@ -16,6 +16,8 @@ from leader.model.mutes import Mute
 
 TREND_DAYS = 30
 MAX_REASON_CHARS = 200
+ALL_JOBS_MARK = " (--all)"
+"""Follows the user's name in a disable of all jobs. Released agents would reject a further field."""
 
 
 @immutable
@@ -27,6 +29,11 @@ class JobDisableRecord:
     reason: str
     user: str
     node: str
+
+    @property
+    def is_for_all_jobs(self) -> bool:
+        """Whether it comes from `leader job disable --all`."""
+        return self.user.endswith(ALL_JOBS_MARK)
 
     def applies_at(self, wall_ms: int) -> bool:
         """Return whether the job is still disabled at the Unix time `wall_ms`."""
@@ -107,6 +114,40 @@ class JobStatusReport:
     outdated_nodes: tuple[str, ...] = ()
     storage_problem: str = ""
     limit_warning: str = ""
+
+
+@immutable
+class ActiveRun:
+    """A run that may be active. If its node `is_silent`, nobody can tell."""
+
+    job: str
+    election: str
+    node: str
+    is_silent: bool = False
+
+
+@immutable
+class ActiveRunReport:
+    """The JSON of `/v1/all-jobs/active-runs`. `is_disabled` is whether `disable --all` still applies."""
+
+    is_disabled: bool
+    active_runs: tuple[ActiveRun, ...]
+
+
+@immutable
+class AllJobsChangeResult:
+    """The outcome of disabling or enabling all jobs."""
+
+    changed: bool
+    warning: str
+    cancelled_runs: tuple[ActiveRun, ...] = ()
+    """The waiting runs that a disable cancels."""
+    active_runs: tuple[ActiveRun, ...] = ()
+    """The runs that continue after a disable."""
+    disabled_jobs: tuple[str, ...] = ()
+    """The jobs whose individual disable outlasts an enable."""
+    older_nodes: tuple[str, ...] = ()
+    """The live nodes that obey only the copies of a disable."""
 
 
 @immutable
@@ -239,6 +280,7 @@ FIELD_MODELS: dict[str, type] = {
     "forecasts": LateRunForecast,
     "command_differences": CommandDifference,
     "mutes": Mute,
+    **dict.fromkeys(("active_runs", "cancelled_runs"), ActiveRun),
     **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),
 }
 """The dataclass of each field that holds objects, unless its model has `FIELD_MODELS` of its own."""

@@ -49,16 +49,17 @@ def describe_mutes(mutes: Sequence[Mute], now_ms: int) -> str:
     elif of_jobs:
         names = ", ".join(mute.job for mute in of_jobs[:MAX_NAMED_JOBS])
         more = f" and {len(of_jobs) - MAX_NAMED_JOBS} more" if len(of_jobs) > MAX_NAMED_JOBS else ""
-        longest = _format_remaining(max(mute.until_ms for mute in of_jobs) - now_ms)
+        longest = format_remaining(max(mute.until_ms for mute in of_jobs) - now_ms)
         parts.append(f"the alerts of {names}{more} are muted for up to {longest}")
     return printable("; ".join(parts))
 
 
 def _describe_period(mute: Mute, now_ms: int) -> str:
     note = ": ".join(filter(None, (mute.user, mute.reason)))
-    return f"for {_format_remaining(mute.until_ms - now_ms)}" + (f" ({note})" if note else "")
+    return f"for {format_remaining(mute.until_ms - now_ms)}" + (f" ({note})" if note else "")
 
 
-def _format_remaining(remaining_ms: int) -> str:
+def format_remaining(remaining_ms: int) -> str:
+    """Format a remaining time in whole minutes, or in seconds during the last minute."""
     unit_ms = MINUTE_MS if remaining_ms >= MINUTE_MS else SECOND_MS
     return format_duration(max(1, round(remaining_ms / unit_ms)) * unit_ms)

@@ -65,15 +65,20 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         kept = nlargest(limit, self.records.values(), key=lambda r: (r.is_pinned, r.stamp, r.path))
         return {record.path for record in self.records.values()} - {record.path for record in kept}
 
-    def put(self, key: str, value: Value) -> None:
+    def put(self, key: str, value: Value, *, min_version: int = 0) -> None:
         """Set a key's value, then save and replicate it in the background if the record has changed.
+
+        A record whose version is below `min_version` is written even if its value is the same.
 
         Raises:
             ValueError: the value is too large, or the key is not printable ASCII without spaces.
         """
         old = self.records.get(key)
-        if old is None or self[key] != value or old.is_pinned != self._is_pinned(key, value):
-            record = self._encode(key, value, max(clock.wall_ms(), old.version + 1 if old else 0))
+        is_same = old is not None and self[key] == value and old.is_pinned == self._is_pinned(key, value)
+        if not is_same or (old and old.version < min_version):
+            record = self._encode(
+                key, value, max(clock.wall_ms(), min_version, old.version + 1 if old else 0)
+            )
             self._store(key, record, value, is_local=True)
 
     def amend(self, key: str, value: Value) -> None:

@@ -102,6 +102,7 @@ def test_operators_changes_are_logged_with_uid_and_pid(cluster: Cluster, leader:
     for node, path, body in (
         *((follower, path, {}) for path in ("/v1/pause", "/v1/resume")),
         *((leader, f"/v1/jobs/report/{action}", {}) for action in ("clear", "disable", "enable")),
+        *((leader, f"/v1/all-jobs/{action}", {}) for action in ("disable", "enable")),
         (leader, "/v1/mute", {"for_ms": 60_000}),
         (leader, "/v1/unmute", {}),
         (leader, "/v1/runs/report/delete-output", {}),

@@ -1,0 +1,175 @@
+"""`leader job disable --all`, its `--wait`, and `enable --all`."""
+
+import pytest
+
+from leader.job_history.routes import JobControlRoutes
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.job_helpers import job_status, recent
+
+GUARD = "SHELL=/usr/bin/leader-once\n"
+DISABLE, ENABLE = "leader job disable --all", "leader job enable --all"
+
+
+def line(job: str, minute: str = "*", settings: str = "") -> str:
+    """Return a line whose job and program have one name."""
+    return f"{minute} * * * * root LEADER_JOB={job} {settings} {job}\n"
+
+
+def start_backup(cluster, duration_s: int):
+    """Start two nodes, and return the leader and the follower once a backup runs."""
+    cluster.job("backup").duration_s = duration_s
+    cluster.start(GUARD + line("backup", "56"), TWO_NODES)
+    cluster.wait_until("01:56:10")
+    return cluster.leader(), *cluster.followers()
+
+
+def test_switch_covers_new_jobs_and_enable_all_keeps_individual_disables(cluster):
+    """It is typed twice and survives a restart. Manual runs and `enable JOB` work meanwhile."""
+    crontab = GUARD + "".join(map(line, ("sync", "broken", "urgent")))
+    cluster.start(crontab, TWO_NODES)
+    (follower,) = cluster.followers()
+    for command in ("leader job disable broken", DISABLE, DISABLE, "leader job enable urgent"):
+        follower.output_of(command)
+    cluster.write_crontab(crontab + line("new"))
+    cluster.wait_until("01:56:10")
+    cluster.leader().output_of("leader job run sync")
+    cluster.leader().restart_agent()
+    cluster.wait_until("01:57:10")
+    assert "stay so: broken" in follower.run(ENABLE).output
+    assert "no job was disabled with --all" in follower.run(ENABLE).output
+    cluster.wait_until("01:58:10")
+    assert {job: cluster.job(job).minutes for job in ("sync", "broken", "urgent", "new")} == {
+        "sync": ["01:56", "01:58"],
+        "broken": [],
+        "urgent": ["01:56", "01:57", "01:58"],
+        "new": ["01:58"],
+    }
+    assert not follower.problems()
+
+
+def test_screens_show_the_switch_until_it_expires(cluster):
+    """An is-leader line continues, and is not shown as disabled."""
+    jobs = GUARD + "".join(map(line, ("sync", "mail", "urgent")))
+    cluster.start("* * * * * root leader is-leader && plain\n" + jobs, ONE_NODE)
+    node = cluster.leader()
+    assert "services and is-leader lines continue" in node.run(f"{DISABLE} --for 80s --reason move").output
+    node.output_of("leader job enable urgent")
+    reminder = "all jobs except urgent are disabled for 1m (root: move)"
+    assert reminder in node.output_of("leader health")
+    assert reminder in node.terminal_output("leader status")
+    assert reminder in node.request("/")[1]
+    assert "disabled by root (--all)" in node.terminal_output("leader jobs")
+    assert [job["job"] for job in node.get("/v1/job-status")["jobs"] if job["disabled"]] == ["mail", "sync"]
+    cluster.wait_until("01:57:10")
+    assert "disabled" not in node.output_of("leader health")
+    assert (cluster.job("sync").minutes, cluster.job("plain").minutes) == (["01:57"], ["01:56", "01:57"])
+
+
+def test_uncalled_run_of_a_new_job_is_not_missed_and_does_not_start_late(cluster):
+    """The job has no record of its own, and cron is down when it is due."""
+    cluster.start(GUARD + line("sync", "30"), ONE_NODE, launcher=True)
+    node = cluster.leader()
+    node.output_of(DISABLE)
+    cluster.write_crontab(GUARD + line("new", "0", "LEADER_CATCH_UP=30m"))
+    cluster.wait_until("01:59:50")
+    node.cron.stop()
+    cluster.wait_until("02:01:10")
+    node.cron.start()
+    cluster.wait_until("02:04")
+    node.output_of(ENABLE)
+    cluster.wait_until("02:07")
+    assert (cluster.job("new").starts, recent(node, "new")) == ([], [])
+
+
+def test_wait_returns_only_after_the_last_run(cluster):
+    """A timeout leaves the jobs disabled, and the calling job is ignored."""
+    leader, follower = start_backup(cluster, 60)
+    timed_out = follower.run(f"{DISABLE} --wait 5s")
+    assert (timed_out.result, f"still active: backup on {leader.name}" in timed_out.output) == (1, True)
+    assert job_status(leader, "backup")["disabled"]
+    assert leader.run(f"LEADER_JOB=backup LEADER_ELECTION=other {DISABLE} --wait 0s").result == 1
+    leader.output_of(f"LEADER_JOB=backup LEADER_ELECTION=default {DISABLE} --wait 0s")
+    assert not cluster.job("backup").finished
+    assert "no run is active" in follower.output_of(f"{DISABLE} --wait 1h")
+    assert cluster.job("backup").finished
+
+
+def test_wait_fails_when_the_switch_ends(cluster):
+    """New runs could start during the work that follows."""
+    _, follower = start_backup(cluster, 60)
+    waited = follower.run(f"{DISABLE} --for 10s --wait 1h")
+    assert (waited.result, "were enabled during --wait" in waited.output) == (1, True)
+
+
+def test_waiting_run_is_named_and_cancelled(cluster):
+    """It raises no alert."""
+    cluster.job("dump").duration_s = 40
+    cluster.start(GUARD + line("dump", "56") + line("upload", "56", "LEADER_NEEDS=dump"), TWO_NODES)
+    cluster.wait_until("01:56:10")
+    waited, name = cluster.followers()[0].run(f"{DISABLE} --wait 5m"), cluster.leader().name
+    assert f"cancelled: upload on {name}\n" in waited.output
+    assert f"continue: dump on {name}\n" in waited.output
+    assert (waited.result, cluster.job("upload").starts, cluster.leader().problems()) == (0, [], [])
+
+
+@pytest.mark.parametrize("fault", ["cut_links", "stop_agent"])
+def test_wait_takes_no_error_for_an_idle_cluster(cluster, fault):
+    """The waiting node loses its majority or its agent."""
+    _, follower = start_backup(cluster, 600)
+    waiting = follower.begin(f"{DISABLE} --wait 1m")
+    cluster.wait(seconds=5)
+    getattr(follower, fault)()
+    cluster.wait_for_process(waiting)
+    assert (waiting.result, "unknown whether a run is active" in waiting.output) == (1, True)
+
+
+@pytest.mark.parametrize("fault", ["power_off", "stop_agent"])
+@pytest.mark.parametrize("remedy", ["leader job clear backup", "leader forget {}"])
+def test_run_of_a_silent_node_is_active_until_an_operator_dismisses_it(cluster, fault, remedy):
+    """The run is shown as interrupted long before."""
+    leader, follower = start_backup(cluster, 3600)
+    getattr(leader, fault)()
+    waited = follower.run(f"{DISABLE} --wait 70s")
+    assert (waited.result, f"no agent responds on {leader.name}" in waited.output) == (1, True)
+    follower.output_of(remedy.format(leader.name))
+    follower.output_of(f"{DISABLE} --wait 0s")
+
+
+def test_run_of_a_silent_node_is_active_for_ten_minutes(cluster):
+    """A machine that is gone must not block a deploy for ever."""
+    leader, follower = start_backup(cluster, 3600)
+    leader.power_off()
+    cluster.wait_until("02:06")
+    assert follower.run(f"{DISABLE} --wait 0s").result == 1
+    follower.output_of(f"{DISABLE} --wait 1m")
+
+
+def test_wait_outlasts_a_partition_of_the_running_node(cluster):
+    """Its run is marked as interrupted, and as running again after the node's return."""
+    leader, follower = start_backup(cluster, 130)
+    waiting = follower.begin(f"{DISABLE} --wait 1h")
+    leader.cut_links()
+    cluster.wait(seconds=70)
+    leader.repair_links()
+    assert cluster.wait_for_process(waiting).result == 0
+    assert cluster.job("backup").finished
+
+
+def test_invalid_arguments_disable_nothing(cluster):
+    """An empty variable in a script must not select all jobs."""
+    cluster.start(GUARD + line("sync"), ONE_NODE)
+    node = cluster.leader()
+    invalid = "", "''", "sync --all", "--all --election default", "sync --wait 1m", "--all --wait soon"
+    for arguments in (*invalid, "--all --for 0s"):
+        for command in ("enable", "disable"):
+            assert node.run(f"leader job {command} {arguments}").result == 2, arguments
+    assert not job_status(node, "sync")["disabled"]
+
+
+def test_agent_without_the_routes_refuses_the_switch(cluster, monkeypatch):
+    """That is an older agent after a package upgrade."""
+    monkeypatch.setattr(JobControlRoutes, "register", lambda _self, _routes: None)
+    cluster.start(names=ONE_NODE)
+    for command in (f"{DISABLE} --wait 1m", ENABLE):
+        refused = cluster.leader().run(command)
+        assert (refused.result, "too old" in refused.output) == (1, True)
