@@ -18,6 +18,7 @@ from leader.model.runs import JobKey
 from leader.records.store import SharedRecordStore
 
 SWITCH_KEY = "all"
+SWITCH_PATH = f"{DISABLE_ALL_SCHEMA.name}/{SWITCH_KEY}"
 
 
 class DisabledJobs:

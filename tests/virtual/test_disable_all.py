@@ -87,8 +87,9 @@ def test_wait_returns_only_after_the_last_run(cluster):
     timed_out = follower.run(f"{DISABLE} --wait 5s")
     assert (timed_out.result, f"still active: backup on {leader.name}" in timed_out.output) == (1, True)
     assert job_status(leader, "backup")["disabled"]
-    assert leader.run(f"LEADER_JOB=backup LEADER_ELECTION=other {DISABLE} --wait 0s").result == 1
-    leader.output_of(f"LEADER_JOB=backup LEADER_ELECTION=default {DISABLE} --wait 0s")
+    for election, code in (("other", 1), ("default", 0)):
+        command = f"LEADER_JOB=backup LEADER_ELECTION={election} {DISABLE} --wait 0s"
+        assert leader.run(f"sh -c '{command}'").result == code
     assert not cluster.job("backup").finished
     assert "no run is active" in follower.output_of(f"{DISABLE} --wait 1h")
     assert cluster.job("backup").finished

@@ -14,6 +14,7 @@ from leader.api.job_settings import JobSettings
 from leader.api.waiting import TURN_SYNC_TIMEOUT_S
 from leader.base import clock
 from leader.base.immutable import immutable
+from leader.job_history.disables import SWITCH_PATH
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, STOP_REQUEST_SCHEMA, record_key
 from leader.job_history.run_control import JobRunControl
 from leader.job_history.store import JobHistoryStore
@@ -142,7 +143,7 @@ class RunTurnService:
         """Repeat the checks with a majority's records, since a notification may be late or lost."""
         written = self._tickets.find(request.key, run)
         schemas = HISTORY_SCHEMA, DISABLE_SCHEMA, STOP_REQUEST_SCHEMA
-        paths = [f"{schema.name}/{record_key(request.key)}" for schema in schemas]
+        paths = [f"{schema.name}/{record_key(request.key)}" for schema in schemas] + [SWITCH_PATH]
         tables = [TICKET_SCHEMA.name] if request.settings.has_lock else []
         if not await self._records.write_then_read(paths, tables, TURN_SYNC_TIMEOUT_S):
             return UNDECIDED
