@@ -77,7 +77,10 @@ def _parse_max_run(text: str) -> int:
 
 
 def _parse_slow_after(text: str) -> int:
-    milliseconds = FOREVER_MS if text.lower() == "never" else parse_duration_ms(text)
+    try:
+        milliseconds = FOREVER_MS if text.lower() == "never" else parse_duration_ms(text)
+    except ValueError as error:
+        raise ValueError(f"{error}; for no alert, use never") from None
     if not milliseconds:
         raise ValueError("the time must be longer than 0: for no alert, use never")
     return min(milliseconds, FOREVER_MS)

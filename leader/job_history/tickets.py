@@ -196,7 +196,8 @@ def _queue_order(entry: LockQueueEntry) -> tuple[bool, int, str]:
     return entry.ticket.is_waiting, entry.ticket.called_ms, entry.ticket.nonce
 
 
-def _retention_order(ticket: RunTicket) -> tuple[bool, bool, int]:
+def _retention_order(ticket: RunTicket) -> tuple[bool, bool, int, str]:
     """Rank a lock's holder first, then waiting runs, and then the oldest, which are the first to be slow."""
     is_holder = bool(ticket.lock) and not ticket.is_waiting
-    return not is_holder, not ticket.is_waiting, ticket.called_ms
+    # The ID breaks ties. Otherwise two waiting runs could displace each other at every poll.
+    return not is_holder, not ticket.is_waiting, ticket.called_ms, ticket.nonce

@@ -65,7 +65,7 @@ async def read_record_stamps(instance: RedisServerClient, table: str = "") -> di
 class _StampScan:
     """One pass over the stamps of a server, in pages."""
 
-    def __init__(self, instance: RedisServerClient, prefix: str) -> None:
+    def __init__(self, instance: RedisServerClient, prefix: str = "") -> None:
         self._prefix = prefix
         self.stamps: dict[str, str] = {}
         self._key, _values_key = instance.keyspace.shared_record_keys

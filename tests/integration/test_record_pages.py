@@ -46,6 +46,17 @@ async def test_stamps_are_read_under_the_acl_of_an_earlier_release(
     assert await read_record_stamps(instance) == stamps
 
 
+@pytest.mark.parametrize("rule", ["+hscan", "-hscan"])
+async def test_stamps_of_one_table_are_read(
+    server: LocalRedisServers, instance: RedisServerClient, rule: str
+) -> None:
+    """Most pages have none of them."""
+    store_stamps(server, 2000)
+    admin(server, "HSET", "leader:test:record-stamps", "note/a", "1")
+    admin(server, "ACL", "SETUSER", "default", rule)
+    assert await read_record_stamps(instance, "note") == {"note/a": "1"}
+
+
 async def test_scan_fails_if_its_connection_is_replaced(
     server: LocalRedisServers, instance: RedisServerClient
 ) -> None:

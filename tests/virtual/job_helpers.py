@@ -46,3 +46,22 @@ def stop_majority_until(cluster, time: str) -> None:
     cluster.wait_until(time)
     for server in cluster.servers[1:]:
         server.start()
+
+
+def stop_causes(machine, job: str) -> list[str]:
+    """Return the causes of a job's stopped runs."""
+    return list(machine.get(f"/v1/job-attempts/{job}")["stop_causes"].values())
+
+
+def guarded_crontab(**jobs: tuple[object, str]) -> str:
+    """Return a crontab with these jobs, given the minutes and settings of each. Its program has its name."""
+    lines = (f"{at} * * * * root LEADER_JOB={job} {settings} {job}\n" for job, (at, settings) in jobs.items())
+    return "SHELL=/usr/bin/leader-once\n" + "".join(lines)
+
+
+def programs(cluster, **durations_s: float) -> list:
+    """Return the programs with these names, each set to take that long."""
+    jobs = list(map(cluster.job, durations_s))
+    for job, duration_s in zip(jobs, durations_s.values(), strict=True):
+        job.duration_s = duration_s
+    return jobs

@@ -15,7 +15,7 @@ from leader.model.gap import DEFAULT_GAP_MS, MAX_CLOCK_LAG_MS
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
-from leader.model.runs import DISABLED, SKIPPED, RunState
+from leader.model.runs import DISABLED, FINISHED_STATES, SKIPPED, RunState
 from leader.model.schedule import YEAR_MS
 from leader.model.stop_causes import StopCause
 
@@ -79,8 +79,14 @@ def scheduled_parent_state(parent: JobHistory, due_ms: int) -> ParentState:
     # A skipped run never gets a result. The run that was active, and so caused the skip, takes its place.
     if runs and runs[-1].state == SKIPPED:
         earlier = (run for run in parent.runs if run.order_ms < runs[-1].order_ms)
-        runs += [run for run in earlier if run.is_scheduled_start or run.is_manual][:1]
+        runs += [run for run in earlier if _was_active(run, due_ms)][:1]
     return _state_of(runs)
+
+
+def _was_active(run: JobHistoryEntry, at_ms: int) -> bool:
+    # A duration omits the wait for the claim, so a run can end a little later than its entry says.
+    has_ended_since = run.state in FINISHED_STATES and run.wall_end_ms >= at_ms - MAX_CLOCK_LAG_MS
+    return run.state == RunState.RUNNING or has_ended_since
 
 
 def unscheduled_parent_state(parent: JobHistory, child: JobHistory, called_ms: int) -> ParentState:
