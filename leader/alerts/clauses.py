@@ -103,6 +103,8 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
         return Clause(Urgency.HEALS_ITSELF if _has_run_failed(state, problem) else Urgency.RESOLVED, fault)
     if resolution is None and problem.kind == ProblemKind.MISSED and not problem.is_plain:
         return _describe_miss(state, problem)
+    if resolution is None and problem.variant in (ProblemVariant.RERUN_PENDING, ProblemVariant.RERUN_ACTIVE):
+        return Clause(Urgency.HEALS_ITSELF, fault)
     if resolution is None:
         # A job's message has only its outcome and its node.
         return Clause(Urgency.NEEDS_A_PERSON, fault, sentence=problem.message)
@@ -127,6 +129,8 @@ def describe_job_ending(notification: Notification, resolution: AlertResolution)
     """Say how a job's problem has ended, for one job and for several."""
     if resolution is AlertResolution.RECOVERED and notification.alert.problem.kind == ProblemKind.STUCK:
         return "is no longer stuck", "are no longer stuck"
+    if resolution is AlertResolution.RECOVERED and notification.alert.problem.kind == ProblemKind.SLOW:
+        return "has ended its slow run", "have ended their slow runs"  # it may have failed
     if resolution is AlertResolution.RECOVERED and notification.reports_problem:
         return "has succeeded since", "have succeeded since"
     return JOB_ENDINGS[resolution]

@@ -59,6 +59,10 @@ def forecast_of(state: ClusterState, problem: Problem) -> LateRunForecast | None
 
 def _with_current_forecast(state: ClusterState, notification: Notification) -> Notification:
     alert = notification.alert
+    if alert.resolution and alert.problem.kind == ProblemKind.INTERRUPTED:  # no rerun is expected any more
+        return notification._replace(
+            alert=replace(alert, problem=replace(alert.problem, note="", variant=""))
+        )
     forecast = None if alert.resolution else forecast_of(state, alert.problem)
     if forecast is None and not alert.problem.forecast:
         return notification

@@ -11,7 +11,7 @@ from leader.base.durations import format_duration
 from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.model.faults import FaultText
-from leader.problems.kinds import FAILURE_KINDS, ProblemKind
+from leader.problems.kinds import ProblemKind
 from leader.problems.model import AlertResolution, list_names
 from leader.problems.outages import FORECAST_LABELS, Outage
 
@@ -113,7 +113,7 @@ def _format_outcome(notification: Notification) -> str:
     reporter = f"{problem.node} reports: " if problem.is_local else ""
     time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
     outcome = reporter + problem.message + time
-    if resolution is None or not (notification.is_final or problem.kind in FAILURE_KINDS):
+    if resolution is None or not (notification.is_final or notification.alert.is_about_run):
         return outcome
     if not problem.job:
         label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"

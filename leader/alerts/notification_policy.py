@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
-from leader.problems.kinds import FAILURE_KINDS
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind
 from leader.problems.model import AlertResolution, Problem
 from leader.problems.outages import Outage
 
@@ -68,9 +68,14 @@ class Alert:
         return self.resolution is not None and has_elapsed(minutes, self.resolved_ms, now_ms)
 
     @property
+    def is_about_run(self) -> bool:
+        """Whether it reports a failed or slow run, so that its resolution rests on a recorded result."""
+        return self.problem.kind in FAILURE_KINDS or self.problem.kind == ProblemKind.SLOW
+
+    @property
     def is_healed(self) -> bool:
-        """Whether a message about this failed run can report its end too, although that is not due yet."""
-        return self.problem.kind in FAILURE_KINDS and self.resolution is not None and not self.is_flapping
+        """Whether a message about this failed or slow run can report its end too, before that is due."""
+        return self.is_about_run and self.resolution is not None and not self.is_flapping
 
     def resolved(self, resolution: AlertResolution, now_ms: int) -> "Alert":
         """Return a copy of the alert whose problem has just ended."""

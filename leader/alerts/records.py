@@ -186,9 +186,10 @@ V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name=AlertTable.V3, max_records=50, old_
 V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.V4, max_records=300, decode=_decode_v4_alert)
 CURRENT_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.CURRENT, max_records=350)
 SECOND_START_SCHEMA = replace(V3_ALERT_SCHEMA, name=AlertTable.SECOND_STARTS, max_records=MAX_JOBS)
+SLOW_RUN_SCHEMA = replace(SECOND_START_SCHEMA, name=AlertTable.SLOW_RUNS)
 ALERT_SCHEMAS = (
     *(ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA),
-    *(CURRENT_ALERT_SCHEMA, SECOND_START_SCHEMA),
+    *(CURRENT_ALERT_SCHEMA, SECOND_START_SCHEMA, SLOW_RUN_SCHEMA),
 )
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history

@@ -60,11 +60,33 @@ def _find_job_resolution(state: ClusterState, problem: Problem) -> AlertResoluti
     if _may_be_evicted(state, problem):
         return None
     job = state.jobs.get((problem.job, problem.election))
+    if job is not None and problem.kind == ProblemKind.SLOW:
+        return _find_slow_run_resolution(state, job, problem)
     if job is None or (state.is_removed(job) and not is_kept_by_older_sender(state, job)):
         return AlertResolution.REMOVED
     if _is_cleared(job, problem):
         return AlertResolution.CLEARED
-    return None if _awaits_success(job, problem) else AlertResolution.RECOVERED
+    # A late run replaces the miss when it is claimed. While it waits, it has made up for nothing.
+    late_tickets = (state.run_ticket(job.key, run) for run in job.running if run.is_late)
+    is_pending = problem.kind == ProblemKind.MISSED and any(ticket.is_waiting for ticket in late_tickets)
+    return None if is_pending or _awaits_success(job, problem) else AlertResolution.RECOVERED
+
+
+def _find_slow_run_resolution(
+    state: ClusterState, job: JobHistory, problem: Problem
+) -> AlertResolution | None:
+    """Return how a slow run's alert has ended.
+
+    It is not enough that the run is no longer listed. That also happens if its node goes silent, if a longer
+    success raises the default limit, or if its command starts with a time limit.
+    """
+    if _is_cleared(job, problem):
+        return AlertResolution.CLEARED
+    run = job.find(problem.run)
+    if run is None or run.state in FINISHED_STATES:
+        return AlertResolution.RECOVERED
+    may_reconnect = run.node not in state.alive and run.node in state.recently_seen
+    return None if run.state == RunState.RUNNING or may_reconnect else AlertResolution.RECOVERED
 
 
 def _awaits_success(job: JobHistory, problem: Problem) -> bool:
@@ -103,7 +125,8 @@ def _is_cleared(job: JobHistory, problem: Problem) -> bool:
     if run.state == RunState.MISSED and run in job.failures:  # the stop of an earlier run has not cleared it
         return False
     # `cleared_ms` is a position in the history. After a wrong clock, it is ahead of the displayed times.
-    return job.cleared_ms >= (run.order_ms if problem.kind == ProblemKind.STUCK else run.ended_ms)
+    is_about_active_run = problem.kind in (ProblemKind.STUCK, ProblemKind.SLOW)
+    return job.cleared_ms >= (run.order_ms if is_about_active_run else run.ended_ms)
 
 
 def is_refuted_miss(state: ClusterState, problem: Problem) -> bool:

@@ -105,7 +105,7 @@ class JobDailyTotals:
 
 def _add(days: dict[int, DayTotals], run: JobHistoryEntry, count: int) -> None:
     """Add a run to the day on which it was due, or subtract it if `count` is -1."""
-    if run.state not in COUNTED_STATES:
+    if run.state not in COUNTED_STATES or run.is_cancelled:
         return
     day = run.tick_ms // DAY_MS
     done, failed, missed, total_ms, max_ms = days.pop(day, DayTotals())

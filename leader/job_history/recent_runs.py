@@ -60,7 +60,7 @@ def _job_view(history: JobHistory, alive: Collection[str] | None, now_ms: int, l
     if not runs:
         return None
     states = [run.state for run in runs]
-    last = next((state for state in states if state != RunState.RUNNING), None)
+    last = next((run.state for run in runs if run.state != RunState.RUNNING and not run.is_cancelled), None)
     return JobView(
         *history.key,
         missed=states.count(RunState.MISSED),

@@ -9,6 +9,7 @@ from leader.base.durations import MILLISECOND_NS
 from leader.claims.run_cache import MAX_CACHED_RUNS
 from leader.election.rules.events import Instant
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
 MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)
@@ -39,7 +40,9 @@ class RunOutcomeCounter:
             self._remember_rank(run.nonce, max(counted_rank or 0, run.state.rank))
             is_new = counted_rank is None or counted_rank < run.state.rank
             is_recent = counted_rank is not None or now - run.age_ms * MILLISECOND_NS >= self._started_at
-            if run.state in COUNTED_STATES and is_new and is_recent:
+            # Like a skipped run, a cancelled wait has no outcome.
+            is_cancelled = run.state is RunState.STOPPED and run.code == CANCELLED_WAIT_CODE
+            if run.state in COUNTED_STATES and is_new and is_recent and not is_cancelled:
                 self.counts[run.job][run.state] += 1
 
     def _remember_rank(self, nonce: str, rank: int) -> None:

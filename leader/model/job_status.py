@@ -204,6 +204,11 @@ FORECAST_TEXTS: dict[str, str] = {
     LateRunOutcome.WAITS: "it is waiting to start late",
     LateRunOutcome.STAYS_MISSED: "it will not start late",
 }
+RERUN_TEXTS: dict[str, str] = {
+    LateRunOutcome.STARTS: "it will be repeated",
+    LateRunOutcome.WAITS: "it is waiting to be repeated",
+    LateRunOutcome.STAYS_MISSED: "it will not be repeated",
+}
 
 
 @immutable
@@ -218,9 +223,9 @@ class LateRunForecast:
     reason: str = ""
     """Why the run waits or stays missed: a lower-case clause without a full stop. Empty if it starts."""
 
-    def describe(self) -> str:
-        """Return the forecast as a clause."""
-        outcome = FORECAST_TEXTS.get(self.outcome, "it may start late")
+    def describe(self, *, is_rerun: bool = False) -> str:
+        """Return the forecast as a clause. `is_rerun` means that the run was interrupted, not missed."""
+        outcome = (RERUN_TEXTS if is_rerun else FORECAST_TEXTS).get(self.outcome, "it may start late")
         return f"{outcome}, because {self.reason}" if self.reason else outcome
 
 

@@ -82,6 +82,7 @@ SUMMARIES = {
         "a may lose job results: it cannot store them",
         "a and 2 others can store job results again",
     ),
+    "slow": ("sync is slow on a: still waiting for dump after 1m", "sync has ended its slow run"),
     "stuck": ("sync is stuck on a: 4 runs were skipped since it started", "sync is no longer stuck"),
     "uncertain-runs": ("/etc/cron.d/app:1 may have missed a run", None),
     "undelivered": (

@@ -7,7 +7,7 @@ import pytest
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.run_details import RunDetails
 from leader.model.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
-from leader.problems.job_problems import STOP_EXPLANATIONS, failure_problem
+from leader.problems.job_problems import STOP_EXPLANATIONS, UNSTARTED_CAUSES, failure_problem
 from tests.unit.problems.safeguard_examples import healthy_state
 
 
@@ -35,5 +35,11 @@ def test_message_names_only_a_reported_cause(cause: str, time_limit_ms: int, exp
 def test_each_cause_has_a_wording_and_fits_its_length_limit() -> None:
     """The agent would reject a result with a longer cause."""
     causes = {value for name, value in vars(StopCause).items() if name.isupper()}
-    assert causes == {StopCause.TIME_LIMIT, StopCause.UNSAVED_START, StopCause.CTRL_C, *STOP_EXPLANATIONS}
+    assert causes == {
+        StopCause.TIME_LIMIT,
+        StopCause.UNSAVED_START,
+        StopCause.CTRL_C,
+        *UNSTARTED_CAUSES,
+        *STOP_EXPLANATIONS,
+    }
     assert max(map(len, causes)) <= MAX_STOP_CAUSE_CHARS
