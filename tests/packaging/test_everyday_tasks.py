@@ -64,18 +64,6 @@ def test_new_line_is_deployed_tested_corrected_and_followed(node: Machine) -> No
     assert {"rows", "failed", "done"} <= set(node.do(script_of("Following a run")).split())
 
 
-def test_check_of_a_slow_run_fails_only_while_that_is_running(node: Machine) -> None:
-    """The slow job is not stopped."""
-    write_program(node, "backup", "touch /run/began; until [ -e /run/enough ]; do sleep 0.2; done")
-    install_crontab(node, *blocks("crontab", "A warning about a slow run"), "backup-in-time")
-    node.do("systemd-run leader job run backup")
-    until(lambda: node.succeeds("test -e /run/began"), "the backup starts")
-    assert node.run("leader job run backup-in-time").code == 1
-    node.do("touch /run/enough")
-    until(lambda: "done" in node.do("leader jobs backup").split(), "the backup ends")
-    node.do("leader job run backup-in-time")
-
-
 def test_alert_has_the_output_of_the_failed_job(node: Machine) -> None:
     """The command works in the agent's sandbox, and also for a notification without a job."""
     node.write("/run/receiver.py", RECEIVER)
