@@ -5,6 +5,7 @@ This is not part of the supervised feature, so it also works while alerts are do
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import Protocol
 
 from leader.alerts.mute_policy import MUTE_KEY, MuteEntries, MuteEntry, merge_mutes
 from leader.alerts.mute_records import MAX_USER_CHARS, MUTE_SCHEMA
@@ -23,15 +24,31 @@ from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody
 from leader.server.router import FeatureRoutes
 
+MAX_OWNER_MUTES = MAX_MUTED_JOBS - 10
+"""The owners of jobs must leave room for an administrator's mutes."""
+
+
+class JobOwners(Protocol):
+    """Decides who may change a job."""
+
+    def is_administrator(self, peer: PeerCredentials) -> bool:
+        """Return whether a client may change every job."""
+
+    def check_job_name_owner(self, name: str, peer: PeerCredentials) -> None:
+        """Raise `PermissionError` unless the client may change the jobs of this name in all elections."""
+
 
 class MuteService:
     """Changes the cluster's mutes. An empty `job` means the whole cluster."""
 
-    def __init__(self, records: SharedRecordStore, event_bus: AgentEventBus, cluster: ClusterView) -> None:
+    def __init__(
+        self, records: SharedRecordStore, event_bus: AgentEventBus, cluster: ClusterView, owners: JobOwners
+    ) -> None:
         self.table = records.table(MUTE_SCHEMA)
         self._records = records
         self._event_bus = event_bus
         self._cluster = cluster
+        self._owners = owners
 
     def active(self, now_ms: int) -> tuple[Mute, ...]:
         """Return the mutes that apply now, sorted by job."""
@@ -42,17 +59,21 @@ class MuteService:
 
         Raises:
             Refused: too many jobs are muted, or the records cannot be read from a majority.
+            PermissionError: the job or its current mute is another user's.
         """
-        await self._records.sync_before_change()
+        await self._prepare_change(job, peer)
         now_ms = clock.wall_ms()
         other_jobs = {entry.mute.job for entry in self._unexpired(now_ms)} - {"", job}
+        if len(other_jobs) >= MAX_OWNER_MUTES and not self._owners.is_administrator(peer):
+            raise Refused(
+                f"{len(other_jobs)} other jobs are muted already: end one of those mutes, or use sudo"
+            )
         if job and len(other_jobs) >= MAX_MUTED_JOBS:
             raise Refused(
                 f"at most {MAX_MUTED_JOBS} jobs can be muted: end another mute, or mute the whole cluster"
             )
-        user = printable(peer.user)[:MAX_USER_CHARS]
         version = max([now_ms, *(entry.version + 1 for entry in self._entries() if entry.mute.job == job)])
-        self._store([MuteEntry(Mute(job, now_ms, now_ms + for_ms, reason, user), version)])
+        self._store([MuteEntry(Mute(job, now_ms, now_ms + for_ms, reason, _user(peer)), version)])
         self._event_bus.publish("alerts-muted", "alerts were muted", job=job, uid=peer.uid, pid=peer.pid)
         return await self._commit(changed=True)
 
@@ -61,14 +82,27 @@ class MuteService:
 
         Raises:
             Refused: the records cannot be read from a majority.
+            PermissionError: the job or its current mute is another user's.
         """
-        await self._records.sync_before_change()
+        await self._prepare_change(job, peer)
         now_ms = clock.wall_ms()
         ended = [entry.cancelled(now_ms) for entry in self._unexpired(now_ms) if job in ("", entry.mute.job)]
         if ended:
             self._store(ended)
             self._event_bus.publish("alerts-unmuted", "a mute was ended", job=job, uid=peer.uid, pid=peer.pid)
         return await self._commit(changed=bool(ended))
+
+    async def _prepare_change(self, job: str, peer: PeerCredentials) -> None:
+        """Sync the records, and raise `PermissionError` unless the client may change this job's mute."""
+        self._owners.check_job_name_owner(job, peer)
+        await self._records.sync_before_change()
+        if self._owners.is_administrator(peer):
+            return
+        for mute, _, _ in self._unexpired(clock.wall_ms()):
+            if mute.job == job and mute.user != _user(peer):
+                raise PermissionError(
+                    f"user {peer.user} may not do this, because {job} was muted by {mute.user}: use sudo"
+                )
 
     def _entries(self) -> MuteEntries:
         return self.table.get(MUTE_KEY, ())
@@ -103,22 +137,33 @@ def register_mute_routes(routes: FeatureRoutes, service: MuteService, permission
         return await service.unmute(_job_of(body), peer)
 
     def handle(action: MuteAction, request: HttpRequest) -> HttpResponse:
-        denial = permissions.control_denial_reason(request.peer)
+        denial = permissions.job_change_denial_reason(request.peer)
         if request.peer is None or denial:
             return permissions.deny(request, denial)
-        return deferred(partial(_respond, action, request.body, request.peer))
+        return deferred(partial(_respond, action, request, request.peer, permissions))
 
     routes.post("/v1/mute", partial(handle, mute), reason="needs permission")
     routes.post("/v1/unmute", partial(handle, unmute), reason="needs permission")
+
+
+def _user(peer: PeerCredentials) -> str:
+    return printable(peer.user)[:MAX_USER_CHARS]
 
 
 def _job_of(body: JsonRequestBody) -> str:
     return body.name("job", "") if body.has("job") else ""
 
 
-async def _respond(action: MuteAction, body: bytes, peer: PeerCredentials) -> HttpResponse:
+async def _respond(
+    action: MuteAction, request: HttpRequest, peer: PeerCredentials, permissions: ApiPermissions
+) -> HttpResponse:
     try:
-        return json_response(200, await action(JsonRequestBody(body), peer))
+        body = JsonRequestBody(request.body)
+        if not _job_of(body) and (denial := permissions.control_denial_reason(peer)):
+            return permissions.deny(request, denial)
+        return json_response(200, await action(body, peer))
+    except PermissionError as error:
+        return permissions.deny(request, str(error))
     except BadRequestError as error:
         return error_response(400, str(error))
     except Refused as error:

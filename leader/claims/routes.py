@@ -83,6 +83,9 @@ class StartManualRun(Protocol):
 class RunStopRequests(Protocol):
     """The requests of `leader job stop`, and the details of runs; see `leader/job_history/run_control.py`."""
 
+    def note_client(self, key: JobKey, nonce: str, uid: int | None, *, is_claim: bool) -> None:
+        """Record that a user was granted a run on this node, or has connected as its guard."""
+
     def is_stop_requested(self, run: RunRecord) -> bool:
         """Return whether an operator has asked to stop this run."""
 
@@ -120,6 +123,13 @@ class ClaimRouteCallbacks:
     stop_requests: RunStopRequests
     check_late_run: Callable[[JobClaimRequest], Awaitable[int]]
     open_output_log: Callable[[JobClaimRequest, PeerCredentials], bool]
+
+
+@immutable
+class _Claimant:
+    peer: PeerCredentials | None
+    sends_output: bool
+    """Whether the client can send its job's output to the log. The library and older guards cannot."""
 
 
 class ClaimRoutes:
@@ -173,7 +183,7 @@ class ClaimRoutes:
         request = self._parse_claim(job, body)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        return _deferred_job_response(partial(self._await_decision, request, _output_sender(body, peer)))
+        return _deferred_job_response(partial(self._await_decision, request, _parse_claimant(body, peer)))
 
     def _claim_late(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
         """Handle a request to start the missed run of `job` that was due at `tick_ms`.
@@ -188,16 +198,16 @@ class ClaimRoutes:
             return no_such_election(self._driver.electors, request.election)
         # A shorter gap could overlook a start from a slow clock, and an interrupted run may have started.
         request = replace(request, gap_ms=max(request.gap_ms, DEFAULT_GAP_MS), reruns_interrupted=False)
-        return _deferred_job_response(partial(self._await_late_decision, request, _output_sender(body, peer)))
+        return _deferred_job_response(
+            partial(self._await_late_decision, request, _parse_claimant(body, peer))
+        )
 
-    async def _await_late_decision(
-        self, request: JobClaimRequest, sender: PeerCredentials | None
-    ) -> HttpResponse:
+    async def _await_late_decision(self, request: JobClaimRequest, claimant: _Claimant) -> HttpResponse:
         try:
             term = await self._callbacks.check_late_run(request)
         except Refused as error:
             return job_error_response(409, str(error))
-        return await self._await_decision(replace(request, checked_term=term), sender)
+        return await self._await_decision(replace(request, checked_term=term), claimant)
 
     def _start(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
         """Validate a request to run a job manually, and respond with whether the run may start.
@@ -208,11 +218,11 @@ class ClaimRoutes:
         request = self._parse_claim(job, body, MANUAL_NONCE_PREFIX)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        sender, force = _output_sender(body, peer), body.flag("force")
-        return _deferred_job_response(partial(self._start_manual_run, request, sender, force=force))
+        claimant, force = _parse_claimant(body, peer), body.flag("force")
+        return _deferred_job_response(partial(self._start_manual_run, request, claimant, force=force))
 
     async def _start_manual_run(
-        self, request: JobClaimRequest, sender: PeerCredentials | None, *, force: bool
+        self, request: JobClaimRequest, claimant: _Claimant, *, force: bool
     ) -> HttpResponse:
         await self._driver.wait_resumed(request.election)
         try:
@@ -222,7 +232,7 @@ class ClaimRoutes:
         if running.nonce == request.nonce:
             # It cancels a catch-up. The history has it too, so a failing disk need not stop an operator.
             await self._jobs.save_start(request)
-            return self._granted_response(request, running.term, sender)
+            return self._granted_response(request, running.term, claimant)
         return conflict_response(request, JobClaimDecision.OVERLAPS, running)
 
     def _parse_claim(self, job: str, body: JsonRequestBody, nonce_prefix: str = "") -> JobClaimRequest:
@@ -254,7 +264,7 @@ class ClaimRoutes:
             has_rerun=parse_settings(body)[RERUN] > 0,
         )
 
-    async def _await_decision(self, request: JobClaimRequest, sender: PeerCredentials | None) -> HttpResponse:
+    async def _await_decision(self, request: JobClaimRequest, claimant: _Claimant) -> HttpResponse:
         tick = await self._jobs.claim(self._with_resume_wait(request))
         if tick is None or tick.decision is None:
             return claim_response(
@@ -264,7 +274,7 @@ class ClaimRoutes:
             )
         decision = str(tick.decision)
         if tick.decision is JobClaimDecision.YOURS:
-            return self._granted_response(request, tick.term, sender)
+            return self._granted_response(request, tick.term, claimant)
         if tick.decision is JobClaimDecision.DISABLED:  # older clients would treat a new decision as an error
             return with_flag(claim_response(request, JobClaimDecision.TAKEN), "Leader-Disabled")
         if tick.decision is JobClaimDecision.UNSAVED:
@@ -284,15 +294,17 @@ class ClaimRoutes:
         hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
         return f"no node has started this job within {waited}: {reason}{hint}"
 
-    def _granted_response(
-        self, request: JobClaimRequest, term: int, sender: PeerCredentials | None
-    ) -> HttpResponse:
+    def _granted_response(self, request: JobClaimRequest, term: int, claimant: _Claimant) -> HttpResponse:
         cluster, node = self._config.cluster, self._config.node.name
         called = clock.utc_iso(request.tick_ms)
         response = claim_response(
             request, JobClaimDecision.YOURS, cluster=cluster, node=node, term=term, tick=called
         )
-        if sender is not None and self._callbacks.open_output_log(request, sender):
+        peer = claimant.peer
+        self._callbacks.stop_requests.note_client(
+            request.job_key, request.nonce, peer.uid if peer else None, is_claim=True
+        )
+        if peer and claimant.sends_output and self._callbacks.open_output_log(request, peer):
             response = with_flag(response, "Leader-Log-Output")
         return with_flag(response, "Leader-Keep-Output") if self._config.jobs.keep_output else response
 
@@ -322,7 +334,7 @@ class ClaimRoutes:
             code=body.number("code", 0, 255),
         )
 
-    def _run(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+    def _run(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
         """Handle a client's report that it is running `job`.
 
         The response is a stream that stays open, so that the agent notices when the client disconnects.
@@ -334,6 +346,9 @@ class ClaimRoutes:
         found = self._parse_run(job, body, RunState.RUNNING)
         stop_requests = self._callbacks.stop_requests
         stop_requests.open_ticket(found, parse_settings(body), is_waiting=body.flag("waiting"))
+        stop_requests.note_client(
+            (job, found.election), found.nonce, peer.uid if peer else None, is_claim=False
+        )
 
         def subscribe(listener: EventListener) -> Unsubscribe:
             disconnect, unsubscribe = self._jobs.runs.connect(found), stop_requests.subscribe(found, listener)
@@ -428,9 +443,8 @@ def _parse_stop_cause(body: JsonRequestBody) -> str:
     return cause and validate_name(cause, "stop_cause")
 
 
-def _output_sender(body: JsonRequestBody, peer: PeerCredentials | None) -> PeerCredentials | None:
-    """Return the client if it can send its job's output to the log. The library and older guards cannot."""
-    return peer if body.flag("sends_output") else None
+def _parse_claimant(body: JsonRequestBody, peer: PeerCredentials | None) -> _Claimant:
+    return _Claimant(peer, body.flag("sends_output"))
 
 
 async def _await_recorded(written: asyncio.Event) -> HttpResponse:

@@ -216,7 +216,7 @@ def mute(
 
     Jobs keep running, and `leader health` keeps reporting problems. When the mute ends, the alerts that are
     still open are sent, and the others are counted in one line. A mute survives reboots. It needs root or the
-    group in [api] group.
+    group in [api] group. A user in [jobs] users may mute their own jobs.
     """
     if off and (for_ is not None or reason):
         raise UsageError("--off ends a mute, so it takes neither --for nor --reason")

@@ -55,7 +55,7 @@ def group(context: typer.Context) -> None:
     """Read a job's past runs and output, or run, stop, disable, enable or clear it.
 
     `leader jobs` lists the jobs. Stop, disable, enable and clear apply to the whole cluster, and need root or
-    the group in [api] group.
+    the group in [api] group. A user in [jobs] users may use them on their own jobs.
     """
     if context.invoked_subcommand is None:
         print(context.get_help())

@@ -135,8 +135,8 @@ class JobControlRoutes:
     def _act(self, action: str, request: HttpRequest, job: str) -> HttpResponse:
         """Check the client's permission at once, and run the action asynchronously."""
         peer = request.peer
-        denial = self._permissions.control_denial_reason(peer)
-        # The job's own user may read its output, so the service checks the permission for `logs`.
+        denial = self._permissions.job_change_denial_reason(peer)
+        # The service checks who owns the job. A user may read their output even if they may not run jobs.
         if peer is None or (denial and action != "logs"):
             return self._permissions.deny(request, denial)
         return self._respond(request, lambda: _execute(self._service(), ACTIONS[action], job, request, peer))

@@ -11,6 +11,7 @@ from typing import Any
 from leader.api.job_settings import ALERT_AFTER, DEFAULT_SETTINGS, JobSettings
 from leader.base.event_bus import EventListener
 from leader.base.validators import require_int, require_name
+from leader.job_history.ownership import LocalRunOwners, RunKey
 from leader.job_history.records import record_key
 from leader.job_history.store import JobHistoryStore
 from leader.model.gap import STOP_EVENT
@@ -74,8 +75,9 @@ class JobRunControl:
         )
         self.detail_listeners = self._details.listeners
         """Callbacks that get the `job:election` of changed details."""
-        self._guards: dict[str, EventListener] = {}
-        """The event stream of each connected guard, by run ID."""
+        self._guards: dict[RunKey, EventListener] = {}
+        """The event stream of each connected guard."""
+        self._owners = LocalRunOwners(self._is_active)
         self.stop_requests.listeners.append(self._notify_guards)
 
     # Stop requests.
@@ -84,33 +86,55 @@ class JobRunControl:
         """Ask the guards of these runs to stop their commands, on whichever node they are."""
         self.stop_requests.put(record_key(key), tuple(nonces)[:MAX_RUNNING_RUNS])
 
+    def note_client(self, key: JobKey, nonce: str, uid: int | None, *, is_claim: bool) -> None:
+        """Record that a user was granted a run on this node, or has connected as its guard."""
+        self._owners.note_client((key, nonce), uid, is_claim=is_claim)
+
+    def stop_own_run(self, key: JobKey, run: JobHistoryEntry, uid: int) -> bool:
+        """Ask a guard on this node to stop its command if this user owns the run; return whether they do."""
+        if not self._owners.request_stop((key, run.nonce), uid):
+            return False
+        self._history.tickets.cancel_rerun(key, run)  # the machine may die before the guard reports the stop
+        self._send((key, run.nonce), STOP_EVENT)
+        return True
+
+    def _is_active(self, run: RunKey) -> bool:
+        key, nonce = run
+        return run in self._guards or any(each.nonce == nonce for each in self._history.get(key).running)
+
     def is_stop_requested(self, run: RunRecord) -> bool:
-        """Return whether an operator has asked to stop this run."""
-        return run.nonce in self.stop_requests.get(record_key((run.job, run.election)), ())
+        """Return whether an operator or the run's owner has asked to stop this run."""
+        key = run.job, run.election
+        is_shared = run.nonce in self.stop_requests.get(record_key(key), ())
+        return is_shared or self._owners.is_stop_requested((key, run.nonce))
 
     def subscribe(self, run: RunRecord, listener: EventListener) -> Callable[[], None]:
         """Send `listener` an event when the run must stop; return a function that ends the subscription."""
-        self._guards[run.nonce] = listener
+        run_key = (run.job, run.election), run.nonce
+        self._guards[run_key] = listener
         # The request may have arrived while the guard was connecting, or while this agent was down.
         if self.is_stop_requested(run):
             listener({"event": STOP_EVENT})
 
         def unsubscribe() -> None:
             # A guard may reconnect before the end of its old connection is noticed.
-            if self._guards.get(run.nonce) is listener:
-                del self._guards[run.nonce]
+            if self._guards.get(run_key) is listener:
+                del self._guards[run_key]
 
         return unsubscribe
 
-    def wake_guard(self, nonce: str) -> None:
+    def wake_guard(self, key: JobKey, nonce: str) -> None:
         """Make a waiting guard on this node ask for its turn now, instead of at its next poll."""
-        if listener := self._guards.get(nonce):
-            listener({"event": "turn"})
+        self._send((key, nonce), "turn")
 
     def _notify_guards(self, name: str) -> None:
+        job, _, election = name.partition(":")
         for nonce in self.stop_requests.get(name, ()):
-            if listener := self._guards.get(nonce):
-                listener({"event": STOP_EVENT})
+            self._send(((job, election), nonce), STOP_EVENT)
+
+    def _send(self, run: RunKey, event: str) -> None:
+        if listener := self._guards.get(run):
+            listener({"event": event})
 
     def clear_requested_stop(self, run: RunRecord) -> asyncio.Event | None:
         """Record a run that ended because of a stop request, and clear it in the same write.

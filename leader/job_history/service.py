@@ -16,6 +16,7 @@ from leader.config.model import Config
 from leader.errors import Refused
 from leader.job_history.active_runs import find_active_runs
 from leader.job_history.failure_outputs import FailureOutputStore
+from leader.job_history.ownership import owner_denial, require_own_disable, require_own_jobs
 from leader.job_history.records import FailedRunOutput
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
 from leader.job_history.retry_rules import is_affected_by
@@ -152,6 +153,34 @@ class JobManagementService:
         older_nodes = self._outdated_nodes(JOB_CAPACITY)
         return self.history.limit_warning(older_nodes) or self._jobs.runs.connection_limit_warning()
 
+    # Permissions. The routes admit administrators and the users in `[jobs] users`.
+
+    def is_administrator(self, peer: PeerCredentials) -> bool:
+        """Return whether a client may change every job."""
+        return not control_denial_reason(peer, self._config.api.group)
+
+    def check_job_name_owner(self, name: str, peer: PeerCredentials) -> None:
+        """Raise `PermissionError` unless the client may change the jobs of this name in all elections."""
+        if self.is_administrator(peer):
+            return
+        jobs = [job for job in self.jobs_named(name) if not job.removed]
+        if not jobs:
+            raise owner_denial(_user(peer), f"{name} has no crontab line")
+        require_own_jobs(jobs, _user(peer))
+
+    def _check_owner(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> None:
+        if not self.is_administrator(peer):
+            require_own_jobs(jobs, _user(peer))
+
+    async def _prepare_disable_change(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> None:
+        """Sync the records, and raise `PermissionError` unless the client may change these jobs' disables."""
+        self._check_owner(jobs, peer)
+        await self._records.sync_before_change()
+        if not self.is_administrator(peer):
+            for job in jobs:
+                key = job.job, job.election
+                require_own_disable(self.history.disabled_jobs, key, _user(peer), clock.wall_ms())
+
     # Changes.
 
     async def disable(
@@ -162,7 +191,7 @@ class JobManagementService:
         Return a warning if the change could not be stored, or else "".
         """
         _require_once(jobs, "be disabled")
-        await self._records.sync_before_change()
+        await self._prepare_disable_change(jobs, peer)
         self._require_current_nodes("would still run a disabled job")
         disable = self._new_disable(reason, for_ms, _user(peer))
         for job in jobs:
@@ -172,7 +201,7 @@ class JobManagementService:
 
     async def enable(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
         """Let disabled jobs run on schedule again; return a warning if storing the change fails."""
-        await self._records.sync_before_change()
+        await self._prepare_disable_change(jobs, peer)
         for job in jobs:
             # Any write of the record counts as a past disable, and would cancel the job's late run.
             if self.history.disable_of((job.job, job.election), clock.wall_ms()):
@@ -196,6 +225,7 @@ class JobManagementService:
 
         Return a warning if the change could not be stored, or else "".
         """
+        self._check_owner(jobs, peer)
         await self._records.sync_before_change()
         for job in jobs:
             self.history.update(self.history.get((job.job, job.election)).with_clear(clock.wall_ms()))
@@ -208,6 +238,9 @@ class JobManagementService:
         Return a warning if the request could not be stored, or else "".
         """
         _require_once(jobs, "be stopped")
+        if not self.is_administrator(peer):
+            self._stop_own_runs(jobs, peer)
+            return ""
         nodes = {run.node for job in jobs for run in job.running}
         # A request for this node's own runs needs no Redis server, so it also works during an outage.
         if nodes != {self._node}:
@@ -223,6 +256,30 @@ class JobManagementService:
             self.run_control.request_stop((job.job, job.election), (run.id for run in job.running))
             self._publish("job-stop-requested", "a job was asked to stop", job, peer)
         return await self._commit()
+
+    def _stop_own_runs(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> None:
+        """Stop the runs that this agent saw the client's user claim. Raise `PermissionError` for any other."""
+        if not any(job.running for job in jobs):
+            self._check_owner(jobs, peer)
+        outcome, refused_nodes = "", set()
+        for job in jobs:
+            key = job.job, job.election
+            for run in filter(None, (self.history.find_run(key, each.id) for each in job.running)):
+                if run.node == self._node and self.run_control.stop_own_run(key, run, peer.uid):
+                    self._publish("job-stop-requested", "a job was asked to stop", job, peer)
+                    outcome = f"your run on {self._node} was asked to stop, but "
+                else:
+                    refused_nodes.add(run.node)
+        if elsewhere := ", ".join(sorted(refused_nodes - {self._node})):
+            raise PermissionError(
+                f"{outcome}{jobs[0].job} runs on {elsewhere}, and user {_user(peer)} may stop a run only on "
+                "its own node: run this command there, or use sudo"
+            )
+        if refused_nodes:
+            raise PermissionError(
+                f"{outcome}{jobs[0].job} has a run that the agent on {self._node} did not see "
+                f"user {_user(peer)} start: use sudo"
+            )
 
     async def start_manual_run(self, request: JobClaimRequest, *, force: bool) -> RunRecord:
         """Record that an operator is starting a job manually, and return the new run.

@@ -144,6 +144,11 @@ class RunTicketStore:
             waited_ms = max(0, clock.wall_ms() - run.started_ms) if stage is RunStage.ACTIVE else 0
             self._put(key, run, ticket._replace(stage=stage, blocker=parent, waited_ms=waited_ms))
 
+    def cancel_rerun(self, key: JobKey, run: JobHistoryEntry) -> None:
+        """Record that a run must not be repeated, despite its `LEADER_RERUN`."""
+        if ticket := self.find(key, run):
+            self._put(key, run, ticket._replace(rerun_ms=0))
+
     def end(self, run: RunRecord) -> None:
         """Record that a run has ended, which frees its lock."""
         key, entry = (run.job, run.election), JobHistoryEntry.from_record(run)

@@ -29,6 +29,10 @@ class ApiPermissions:
         """
         return peers.claim_denial_reason(peer, self._config.api.group, self._config.jobs.users)
 
+    def job_change_denial_reason(self, peer: PeerCredentials | None) -> str:
+        """Return why a client may not even change its own jobs, or "". The caller checks the ownership."""
+        return self.claim_denial_reason(peer) and self.control_denial_reason(peer)
+
     def deny(self, request: HttpRequest, reason: str) -> HttpResponse:
         """Log an unauthorized request, and return its 403 response."""
         log_denied(request.path, reason, request.peer)

@@ -222,4 +222,4 @@ class RunTurnService:
     def _wake_next_run(self, lock: str) -> None:
         first = next(filter(self._keeps_its_place, self._tickets.queue(lock)), None) if self._waits else None
         if first and first.ticket.is_waiting:
-            self._control.wake_guard(first.ticket.nonce)
+            self._control.wake_guard(first.key, first.ticket.nonce)

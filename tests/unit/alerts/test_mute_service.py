@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from leader.alerts.mute_service import MuteService
+from leader.alerts.mute_service import MAX_OWNER_MUTES, MuteService
 from leader.base.durations import HOUR_MS
 from leader.base.event_bus import AgentEventBus
 from leader.errors import Refused
@@ -28,7 +28,10 @@ class ConfirmingRecords(InMemoryRecords):
 @pytest.fixture
 def service():
     """Return the service of a cluster without older agents."""
-    return MuteService(ConfirmingRecords(), AgentEventBus("a"), SimpleNamespace(nodes_without=lambda _: ()))
+    owners = SimpleNamespace(is_administrator=lambda peer: peer is ROOT, check_job_name_owner=lambda *_: None)
+    return MuteService(
+        ConfirmingRecords(), AgentEventBus("a"), SimpleNamespace(nodes_without=lambda _: ()), owners
+    )
 
 
 @pytest.mark.parametrize(
@@ -49,3 +52,13 @@ async def test_max_of_muted_jobs_refuses_only_a_further_job(service):
         await service.mute(job, HOUR_MS, "", ROOT)
     with pytest.raises(Refused, match="at most"):
         await service.mute("further", HOUR_MS, "", ROOT)
+
+
+async def test_owners_leave_room_for_an_administrators_mutes(service):
+    """An owner can have any number of jobs."""
+    owner = PeerCredentials(pid=8, uid=1000, gid=1000, groups=frozenset())
+    for number in range(MAX_OWNER_MUTES):
+        await service.mute(f"job-{number}", HOUR_MS, "", owner)
+    with pytest.raises(Refused, match="muted already"):
+        await service.mute("further", HOUR_MS, "", owner)
+    assert (await service.mute("further", HOUR_MS, "", ROOT)).changed

@@ -123,7 +123,7 @@ class FakePermissions:
     def control_denial_reason(self, _peer: PeerCredentials | None) -> str:
         return self.source.forbidden
 
-    claim_denial_reason = control_denial_reason
+    claim_denial_reason = job_change_denial_reason = control_denial_reason
 
     def deny(self, request: HttpRequest, reason: str) -> HttpResponse:
         self.source.operator.denied.append(request.path)
