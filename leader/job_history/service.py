@@ -42,6 +42,7 @@ from leader.model.job_status import (
 from leader.model.runs import JobKey, RunRecord, RunState
 from leader.model.view import ClusterView
 from leader.problems.job_problems import recent_lost_runs
+from leader.problems.slow_runs import is_slow
 from leader.records.store import LOADING_MESSAGE, WRITE_TIMEOUT_S, SharedRecordStore
 from leader.server.peers import PeerCredentials, control_denial_reason
 
@@ -212,12 +213,14 @@ class JobManagementService:
     def is_clearable(self, job: JobStatus) -> bool:
         """Return whether a clear would end a problem of the job, or hide it from the job lists."""
         history = self.history.get((job.job, job.election))
-        is_stuck = any(
-            history.skips_in_a_row or self.run_control.find_details(history.key, run.nonce).survived_kill
+        is_stuck_or_slow = any(
+            history.skips_in_a_row
+            or self.run_control.find_details(history.key, run.nonce).survived_kill
+            or is_slow(history, run, self.history.tickets.get(history.key, run), clock.wall_ms())
             for run in history.running
             if run.order_ms > history.cleared_ms
         )
-        has_problem = job.failure or is_stuck or recent_lost_runs(history, clock.wall_ms())
+        has_problem = job.failure or is_stuck_or_slow or recent_lost_runs(history, clock.wall_ms())
         return bool(has_problem) or (job.removed and not (job.is_hidden or job.disabled))
 
     async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
@@ -258,7 +261,7 @@ class JobManagementService:
         return await self._commit()
 
     def _stop_own_runs(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> None:
-        """Stop the runs that this agent saw the client's user claim. Raise `PermissionError` for any other."""
+        """Stop the runs that this agent saw the user claim. Raise `PermissionError` for any other."""
         if not any(job.running for job in jobs):
             self._check_owner(jobs, peer)
         outcome, refused_nodes = "", set()

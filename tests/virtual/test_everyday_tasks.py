@@ -3,7 +3,7 @@
 import tomllib
 
 from tests.support.pages import blocks
-from tests.virtual.agent_views import TWO_NODES
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 
 
 def crontab_of(section: str) -> str:
@@ -34,6 +34,18 @@ def test_second_job_starts_only_after_a_success_of_the_first(cluster):
     first.exit_code = 1
     cluster.wait(minutes=3)
     assert first.nodes == second.nodes * 2
+
+
+def test_slow_run_raises_an_alert_and_continues(cluster):
+    """The limit is shortened to a minute. A clear ends the problem."""
+    (block,) = blocks("crontab", "A warning about a slow run")
+    backup = cluster.job("backup")
+    backup.duration_s = 3600
+    cluster.start(block.replace("LEADER_JOB", "root LEADER_JOB").replace("30m", "1m"), ONE_NODE)
+    cluster.wait_until("02:04")
+    assert [sent.jobs for sent in cluster.alerts.take()] == [("backup",)]
+    assert "backup is cleared" in cluster.leader().output_of("leader job clear backup")
+    assert not (cluster.leader().problems() or backup.finished)
 
 
 def test_jobs_of_two_elections_run_on_different_nodes(cluster):

@@ -43,6 +43,7 @@ def record(service: JobManagementService, state: str, minutes_ago: int) -> RunRe
         ({"missed": 90, "done": 5}, False),
         ({"failed": 10, "done": 5}, False),
         ({"running": 10}, False),
+        ({"running": 25 * 60}, True),
     ],
 )
 async def test_clear_changes_a_failure_or_a_warning_about_lost_runs_once(
