@@ -95,6 +95,7 @@ PROCESS = [
     # The previous release.
     f"e2e/test_released.py::*{RELEASES[-1]}*",
     # What may run as root, and what other users may do.
+    "integration/test_job_owners.py",
     "integration/test_links.py",
     "integration/test_route_permissions.py",
     "integration/test_run_log_users.py",

@@ -21,7 +21,7 @@ GUEST, JOB_USER, OPERATOR = 54_321, 65_534, 54_322
 API_GROUP = grp.getgrgid(1)
 JOB_ROUTES = {
     f"/v1/jobs/report/{name}"
-    for name in ("claim", "late", "start", "run", "end", "retry", "survivor", "output")
+    for name in ("claim", "late", "start", "run", "end", "retry", "survivor", "output", "turn")
 } | {"/v1/register-service", "/v1/runs/report/output"}
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.api.job_settings import JobSettings
+from leader.api.job_settings import RERUN, JobSettings
 from leader.base import clock
 from leader.job_history.disables import DisabledJobs
 from leader.job_history.ownership import (
@@ -91,7 +91,7 @@ async def test_run_that_its_owner_stopped_is_not_repeated(is_stopped):
     control = JobRunControl(history)
     history.record(run)
     control.note_client(KEY, run.nonce, ANN, is_claim=True)
-    control.open_ticket(run, JobSettings({"rerun_ms": 60_000}), is_waiting=False)
+    control.open_ticket(run, JobSettings({RERUN: 60_000}), is_waiting=False)
     if is_stopped:
         control.stop_own_run(KEY, ENTRY, ANN)
     history.interrupt(KEY, run.nonce, 0)
