@@ -212,6 +212,9 @@ async def test_no_route_or_periodic_check_blocks_the_event_loop(
                 patch.setattr(agent.features.alerts, "_is_started", False)
                 assert f">{MAX_JOBS} failing<".encode() in (await check("GET", "/"))[0][1]
 
+            assert (await check("POST", "/v1/all-jobs/disable"))[0][0] == 200
+            assert len(agent.job_service.history.disables) == MAX_JOBS
+
             # Some of these end the leadership, so they come last.
             for target in sorted(targets("POST"), key=lambda target: JOB not in target):
                 await check("POST", target)

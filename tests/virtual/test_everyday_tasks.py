@@ -45,7 +45,8 @@ def test_slow_run_raises_an_alert_and_continues(cluster):
     cluster.wait_until("02:04")
     assert [sent.jobs for sent in cluster.alerts.take()] == [("backup",)]
     assert "backup is cleared" in cluster.leader().output_of("leader job clear backup")
-    assert not (cluster.leader().problems() or backup.finished)
+    assert not cluster.leader().problems()
+    assert not backup.finished
 
 
 def test_jobs_of_two_elections_run_on_different_nodes(cluster):
