@@ -86,6 +86,9 @@ class JobHistories(Protocol):
     def has_node_confirmed_end(self, key: JobKey, run: JobHistoryEntry) -> bool:
         """Return whether the node of a repeatable run has itself seen that run end."""
 
+    def awaits_parents(self, key: JobKey, run: JobHistoryEntry) -> bool:
+        """Return whether a run waits for a job of its `LEADER_NEEDS`."""
+
     def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
 
@@ -234,7 +237,9 @@ class LateRunPlanner:
     ) -> Iterator[EarlierRun]:
         """Yield a line's late runs that are running, and its owed run whose miss is not recorded yet."""
         for run in filter(lambda run: run.is_late, history.running):
-            yield EarlierRun(line.job, run.tick_ms, run.started_ms)
+            # Its parent's missed run may be a later one, and the two would then wait for each other.
+            if not self._history.awaits_parents(history.key, run):
+                yield EarlierRun(line.job, run.tick_ms, run.started_ms)
         # A run that no node called is recorded later than one whose call has failed.
         tick_ms = unrecorded_tick_ms(history, line, before_ms, clock.wall_ms())
         if tick_ms and self._owed_lines.owes(line, tick_ms):

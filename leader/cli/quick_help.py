@@ -215,7 +215,7 @@ def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutO
     """Print a Nagios status line with performance data; exit 0 OK, 1 WARNING, 2 CRITICAL or 3 UNKNOWN.
 
     CRITICAL: there is no leader or no majority of the Redis servers, or the leader cannot run the jobs.
-    WARNING: a Redis server or cron is down; this node is paused or unhealthy; a job is failing or stuck;
+    WARNING: a Redis server or cron is down; this node is paused or unhealthy; a job is failing or hangs;
     crontabs are broken, differ between nodes or can no longer be scanned; a node is rejected, has a failed
     feature or cannot deliver alerts; a quorum change is unfinished; a configuration file cannot be reloaded;
     or the job history is nearly full or cannot be saved. A missed or interrupted run, a process freeze or a

@@ -305,7 +305,7 @@ JOBS = (
         "on_trouble",
         COMMANDS,
         "[]",
-        "Commands for /bin/sh -c that send an alert when a job has failed, is stuck, or was stopped, "
+        "Commands for /bin/sh -c that send an alert when a job has failed, is slow or stuck, or was stopped, "
         "interrupted or missed, when the cluster has a lasting problem, and on recovery. Their environment "
         "has LEADER_SUMMARY (one line), LEADER_TEXT (a line for each problem) and LEADER_JOBS (the affected "
         "jobs). Try them with leader config test-alert.",

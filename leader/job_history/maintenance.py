@@ -13,6 +13,8 @@ from leader.model.runs import JobKey, RunRecord, RunState
 
 ABANDON_TIMEOUT_NS = 5 * SECOND_NS
 """How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""
+LOST_NODE_TIMEOUT_NS = 10 * MINUTE_NS
+"""How long a silent node's tickets stay open. They are pinned, and a restarted agent waits for them."""
 PROTECTION_INTERVAL_NS = 10 * MINUTE_NS
 
 
@@ -26,6 +28,7 @@ class JobRunLivenessEvidence:
     is_cached: Callable[[RunRecord], bool]
     delayed_jobs: Collection[str] = ()
     """The jobs about which a local client's report is waiting for a user or group lookup."""
+    silent_for_ns: Callable[[str], int] = lambda _node: 0
 
 
 class JobHistoryMaintainer:
@@ -73,6 +76,7 @@ class JobHistoryMaintainer:
     def _revive(self, local: RunRecord) -> None:
         """Mark a connected run as running again if it was taken for interrupted, as in a partition."""
         history = self._history.get((local.job, local.election))
+        self._history.tickets.reopen(history.key, JobHistoryEntry.from_record(local))
         if (run := history.find(local.nonce)) and run.state == RunState.INTERRUPTED:
             # The longer duration makes this report win against the interruption in every merge.
             revived = run._replace(state=RunState.RUNNING, duration_ms=run.duration_ms + 1)
@@ -93,14 +97,18 @@ class JobHistoryMaintainer:
                 self._last_seen[run.nonce] = seen_at, alive_ms
 
     def _end_orphaned_tickets(self, liveness: Callable[[], JobRunLivenessEvidence], now: Instant) -> None:
-        """End the tickets of the runs that have ended while this agent was down, as in a reboot."""
+        """End the tickets of the runs that have ended while this agent was down, and those of lost nodes."""
         previous, self._orphaned_since = self._orphaned_since, {}
-        runs = list(self._history.tickets.open_runs(self._node))
+        runs = list(self._history.tickets.open_runs())
         if not runs:
             return
         evidence = liveness()
         for run in runs:
-            if run.nonce not in evidence.local_nonces and run.job not in evidence.delayed_jobs:
+            if run.node != self._node:
+                if run.node not in evidence.alive and evidence.silent_for_ns(run.node) > LOST_NODE_TIMEOUT_NS:
+                    with self._faults.contain(run.job):
+                        self._history.tickets.end_for_lost_node(run)
+            elif run.nonce not in evidence.local_nonces and run.job not in evidence.delayed_jobs:
                 since = self._orphaned_since[run.nonce] = previous.get(run.nonce, now)
                 if now - since > ABANDON_TIMEOUT_NS:
                     with self._faults.contain(run.job):

@@ -33,6 +33,7 @@ from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
 from leader.model.job_history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
+from leader.model.run_details import RunStage
 from leader.model.runs import JobKey, RunRecord, RunState
 from leader.records.store import SharedRecordStore
 
@@ -263,6 +264,10 @@ class JobHistoryStore:
     def has_node_confirmed_end(self, key: JobKey, run: JobHistoryEntry) -> bool:
         """Return whether the node of a repeatable run has itself seen that run end."""
         return self.tickets.get(key, run).has_ended
+
+    def awaits_parents(self, key: JobKey, run: JobHistoryEntry) -> bool:
+        """Return whether a run waits for a job of its `LEADER_NEEDS`."""
+        return self.tickets.get(key, run).stage == RunStage.AWAITING_PARENTS
 
     def for_catch_up(self, key: JobKey) -> JobHistory:
         """Return a job's history, in which a repeatable run appears as missed. It must not be stored."""

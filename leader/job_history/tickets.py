@@ -1,6 +1,6 @@
 """The shared table of `RunTicket`s. A run has one only if it waits, or has a setting that other nodes need.
 
-The key is `job:election:node`, so each record has one writer, and no node overwrites another's ticket.
+The key is `job:election:node`, so each record has one writer, unless its node has long been silent.
 The value is a JSON array of objects, which leave out the fields that have their default.
 """
 
@@ -106,12 +106,18 @@ class RunTicketStore:
         """Return the active runs with this lock, and then the queued ones, the earliest call first."""
         return self._queues.get(lock, [])
 
-    def open_runs(self, node: str) -> Iterator[RunRecord]:
-        """Yield the runs whose tickets a node has not ended."""
+    def open_runs(self) -> Iterator[RunRecord]:
+        """Yield the runs of all nodes whose tickets have not ended."""
         for name, tickets in tuple(self._open.items()):
-            job, election, its_node = name.split(":")
-            for ticket in tickets if its_node == node else ():
+            job, election, node = name.split(":")
+            for ticket in tickets:
                 yield RunRecord(job, ticket.nonce, RunState.RUNNING, node, election, 0, ticket.called_ms)
+
+    def end_for_lost_node(self, run: RunRecord) -> None:
+        """End a job's tickets on a node that may never return. Any later write of that node prevails."""
+        name = _record_name((run.job, run.election), run.node)
+        if name in self._open:
+            self._table.amend(name, tuple(ticket._replace(has_ended=True) for ticket in self._table[name]))
 
     # This node's runs.
 
@@ -158,6 +164,11 @@ class RunTicketStore:
         # Otherwise `JobHistoryMaintainer` finds the ticket after the sync.
         if self._records.is_first_sync_over and (ticket := self.find(key, entry)):
             self._put(key, entry, ticket._replace(has_ended=True))
+
+    def reopen(self, key: JobKey, run: JobHistoryEntry) -> None:
+        """Undo `end_for_lost_node` for a run that is still active."""
+        if self._records.is_first_sync_over and (ticket := self.find(key, run)):
+            self._put(key, run, ticket._replace(has_ended=False))
 
     def _write_deferred(self) -> None:
         while self._deferred:

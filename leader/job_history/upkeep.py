@@ -43,4 +43,5 @@ class JobHistoryUpkeep:
             recently_seen=self._cluster.recently_seen(),
             is_cached=lambda run: self._runs.cache.find(run) is not None,
             delayed_jobs=self._runs.delayed_reports,
+            silent_for_ns=self._runs.silent_for_ns,
         )

@@ -25,6 +25,7 @@ class RunStage(StrEnum):
     """How far a claimed run has come."""
 
     AWAITING_PARENTS = "awaiting-parents"
+    """It has no place in its lock's queue. A suspended guard also falls back to this stage."""
     QUEUED = "queued"
     """It needs only its lock, or a majority."""
     ACTIVE = "active"
@@ -46,7 +47,7 @@ class RunTicket(NamedTuple):
     waited_ms: int = 0
     """The time from the call to the start of the command, once a wait is over."""
     has_ended: bool = False
-    """Whether the run's own node has seen it end. Other nodes can only suspect that."""
+    """Whether the run's own node has seen it end, or has been silent for ten minutes."""
 
     lock: str = ""
     """For `LEADER_OVERLAP=wait` it is `job:election`, which no user can choose."""

@@ -3,7 +3,14 @@
 import pytest
 
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
-from tests.virtual.job_helpers import forecast, guarded_crontab, programs, recent, start_counts
+from tests.virtual.job_helpers import (
+    forecast,
+    guarded_crontab,
+    programs,
+    recent,
+    start_counts,
+    stop_services_until,
+)
 
 RERUN = "LEADER_RERUN=30m"
 
@@ -75,3 +82,13 @@ def test_operator_cancels_a_rerun(cluster, change):
         node.output_of(f"leader job {change} dump")
     cluster.wait_until("01:59:30")
     assert len(dump.starts) == 1
+
+
+def test_late_child_does_not_hold_up_its_parents_later_run(cluster):
+    """Late runs start in due order, and the child was due ten minutes before its parent's latest miss."""
+    crontab = guarded_crontab(dump=("57,7", RERUN), upload=(57, f"{RERUN} LEADER_NEEDS=dump"))
+    cluster.start(crontab, ONE_NODE, launcher=True)
+    cluster.wait_until("01:56:40")
+    stop_services_until(cluster, "02:08:10")
+    cluster.wait_for(lambda: cluster.job("upload").starts, within_s=360)
+    assert [start.tick for start in cluster.job("dump").starts] == ["02:07"]

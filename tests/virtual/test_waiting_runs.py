@@ -244,3 +244,37 @@ def test_run_without_shared_settings_writes_no_ticket(cluster):
         assert (
             cluster.servers[0].execute("HEXISTS", key, f"run-tickets/{job}:default:web1").strip() == expected
         )
+
+
+def test_suspended_guard_does_not_block_a_free_lock(cluster):
+    """It gets its turn once it continues."""
+    _, second, third = programs(cluster, a=10, b=1, c=1)
+    cluster.start(names=ONE_NODE)
+    node = cluster.leader()
+    node.begin("leader once a --lock db -- a")
+    cluster.wait(seconds=1)
+    suspended = node.begin("leader once b --manual --needs ignored --lock db -- b")
+    cluster.wait(seconds=1)
+    suspended.freeze()
+    node.begin("leader once c --lock db -- c")
+    cluster.wait_for(lambda: third.starts)
+    assert not second.starts
+    suspended.resume()
+    assert cluster.wait_for_process(suspended).result == 0
+
+
+@pytest.mark.slow
+def test_ticket_of_a_long_silent_node_delays_nothing_until_it_returns(cluster):
+    """A restarted agent would otherwise watch that node again, before each first use of the lock."""
+    holder, _, _ = start_holder_and_waiter(cluster, duration_s=3600)
+    node = cluster.leader()
+    holder.cut_links()
+    cluster.wait(minutes=11)
+    node.reload_agent()
+    node.begin("leader once a --lock db -- a")
+    cluster.wait_for(lambda: cluster.job("a").finished, within_s=5)
+    holder.repair_links()
+    cluster.wait(seconds=30)
+    node.begin("leader once b --lock db -- b")
+    cluster.wait(seconds=40)
+    assert (recent(node, "b"), cluster.job("b").starts) == (["running"], [])

@@ -90,10 +90,14 @@ def _was_active(run: JobHistoryEntry, at_ms: int) -> bool:
 
 
 def unscheduled_parent_state(parent: JobHistory, child: JobHistory, called_ms: int) -> ParentState:
-    """Return whether a parent without a known schedule has succeeded since its child last did."""
+    """Return the state of a parent without a known schedule. A success must be newer than the child's."""
     since_ms = child.last_success.wall_end_ms if child.last_success else 0
-    if any(run.state == RunState.DONE and run.wall_end_ms > since_ms for run in parent.runs):
-        return ParentState.SUCCEEDED
+    for run in parent.runs:
+        if run.state == RunState.DONE and run.wall_end_ms > since_ms:
+            return ParentState.SUCCEEDED
+        # This is the parent's latest call, so an earlier success is outdated.
+        if run.state not in (SKIPPED, RunState.TAKEN) and run.started_ms < called_ms + DEFAULT_GAP_MS:
+            break
     # An old failure decides nothing, since the parent's next call may be about to arrive.
     recent = (run for run in parent.runs if run.wall_end_ms > called_ms - DEFAULT_GAP_MS)
     return _state_of([*parent.running, *(run for run in recent if run.state != RunState.DONE)])

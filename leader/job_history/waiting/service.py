@@ -7,6 +7,7 @@ Two majorities share a server, so of two rivals at least one sees the other. If 
 queue, where the earlier call is first.
 """
 
+import asyncio
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
@@ -31,6 +32,8 @@ from leader.records.store import SharedRecordStore
 
 ABSENCE_LEASES = 2
 """How long a node must be absent to lose its locks. It becomes absent after one lease of silence."""
+POLL_TIMEOUT_S = 30
+"""How long a guard may fail to ask, as after Ctrl-Z, before later runs pass it."""
 UNDECIDED = Obstacle("waiting for a majority of the Redis servers")
 STOP_REQUESTED = Obstacle("an operator stopped the run", StopCause.STOP_REQUEST)
 NESTED = Obstacle("it would wait for the lock of the job that has started it", StopCause.WAIT_REFUSED)
@@ -61,6 +64,7 @@ class _WaitState:
     parents: ParentWait
     last_request: int = 0
     is_deciding: bool = False
+    poll_timer: asyncio.TimerHandle | None = None
 
 
 class RunTurnService:
@@ -108,10 +112,18 @@ class RunTurnService:
         if wait.is_deciding or request.number <= wait.last_request:
             return UNDECIDED
         wait.last_request, wait.is_deciding = request.number, True
+        if wait.poll_timer:
+            wait.poll_timer.cancel()
+        wait.poll_timer = asyncio.get_running_loop().call_later(POLL_TIMEOUT_S, self._leave_queue, key, run)
         try:
             return self._check_parents(request, run, wait.parents) or await self._take_turn(request, run)
         finally:
             wait.is_deciding = False
+
+    def _leave_queue(self, key: JobKey, run: JobHistoryEntry) -> None:
+        """Keep a suspended guard from blocking a free lock. Its next request restores its place."""
+        if self._tickets.get(key, run).stage == RunStage.QUEUED:
+            self._tickets.set_stage(key, run, RunStage.AWAITING_PARENTS)
 
     def _check_parents(
         self, request: TurnRequest, run: JobHistoryEntry, parents: ParentWait
@@ -123,7 +135,7 @@ class RunTurnService:
         ticket = self._tickets.find(request.key, run)
         if ticket is None:
             return TOO_MANY
-        if ticket.stage != RunStage.AWAITING_PARENTS:
+        if ticket.stage != RunStage.AWAITING_PARENTS or run.is_manual:
             return None
         obstacle = self._check_run(request) or parents.find_obstacle(run, request.settings.parents)
         if obstacle and obstacle.parent:

@@ -119,3 +119,10 @@ def test_only_a_later_disable_cancels_a_manual_run(prefix, after_ms, is_cancelle
     """A disabled job may be run by hand."""
     waiting, disable = run("running", 0, prefix), JobDisableRecord(DUE_MS + after_ms, None, "", "root", "a")
     assert bool(find_cancellation(history(waiting), waiting, disable)) == is_cancelled
+
+
+@pytest.mark.parametrize("state", ["running", "failed"])
+def test_unused_success_does_not_hide_an_unscheduled_parents_latest_run(state):
+    """The child is new."""
+    parent = history(run("done", -86_400), run(state, 1))
+    assert unscheduled_parent_state(parent, history(), DUE_MS) is ParentState[state.upper()]

@@ -440,8 +440,6 @@ def test_fence_imports_no_slow_modules(file: Path) -> None:
         "leader.jobs.options",
         "leader.jobs.safe_path",
         "leader.jobs.start",
-        "leader.model",
-        "leader.model.gap",
     }
     heavy = {"typer", "click", "rich", "redis", "asyncio", "hiredis", "h11", "psutil", "subprocess"}
     assert not {name.partition(".")[0] for name in loaded} & (heavy | {"pathlib", "ctypes", "json", "socket"})
