@@ -103,7 +103,7 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
         return Clause(Urgency.HEALS_ITSELF if _has_run_failed(state, problem) else Urgency.RESOLVED, fault)
     if resolution is None and problem.kind == ProblemKind.MISSED and not problem.is_plain:
         return _describe_miss(state, problem)
-    if resolution is None and problem.variant in (ProblemVariant.RERUN_PENDING, ProblemVariant.RERUN_ACTIVE):
+    if resolution is None and problem.expects_rerun:
         return Clause(Urgency.HEALS_ITSELF, fault)
     if resolution is None:
         # A job's message has only its outcome and its node.

@@ -112,7 +112,10 @@ def _format_outcome(notification: Notification) -> str:
     problem, resolution = notification.alert.problem, notification.alert.resolution
     reporter = f"{problem.node} reports: " if problem.is_local else ""
     time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
-    outcome = reporter + problem.message + time
+    # After "it will be repeated", the time would seem to be that of the rerun. `format_line` adds that note.
+    outcome = (
+        reporter + (problem.fault if problem.kind == ProblemKind.INTERRUPTED else problem.message) + time
+    )
     if resolution is None or not (notification.is_final or notification.alert.is_about_run):
         return outcome
     if not problem.job:
@@ -127,7 +130,8 @@ def format_line(notification: Notification) -> str:
     """Format an alert as one line, with the problem's location and a command for investigating it."""
     problem, is_new = notification.alert.problem, notification.reports_problem
     outage = _describe_outage(notification.outage) if notification.outage else ""
-    notes = "; ".join(filter(None, (problem.location, outage, problem.detail if is_new else "")))
+    rerun = problem.note if problem.kind == ProblemKind.INTERRUPTED else ""
+    notes = "; ".join(filter(None, (problem.location, outage, rerun, problem.detail if is_new else "")))
     command = f": {problem.command}" if problem.command and is_new else ""
     return printable(_format_outcome(notification) + (f" ({notes})" if notes else "") + command)
 

@@ -51,7 +51,7 @@ class Alert:
     problem: Problem
     raised_ms: int
     episode: int = 1
-    """Increases when the problem returns after its recovery may have been sent."""
+    """Increases when the problem returns after its recovery may have been sent, or when a rerun is lost."""
     is_flapping: bool = False
     resolution: AlertResolution | None = None
     resolved_ms: int = 0
@@ -85,7 +85,10 @@ class Alert:
         """Return a copy of the alert that is marked as unresolved, because its problem was detected again."""
         was_final = any(last.is_final and last.episode == self.episode for last in self.deliveries.values())
         if not (self.is_over(now_ms) or (self.is_healed and was_final)):
-            return replace(self, problem=problem, resolution=None, resolved_ms=0)
+            # Whoever was told to expect a rerun must learn at once that it has failed, or will not come.
+            was_rerun_announced = self.problem.expects_rerun and not (self.is_unsent or self.resolution)
+            episode = self.episode + 1 if was_rerun_announced and not problem.expects_rerun else self.episode
+            return replace(self, problem=problem, episode=episode, resolution=None, resolved_ms=0)
         is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)
         return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
 

@@ -105,6 +105,11 @@ class Problem:
         """Whether a missed run will start late, or "". The format is closed, so this is its `detail`."""
         return self.detail if self.kind == ProblemKind.MISSED else ""
 
+    @property
+    def expects_rerun(self) -> bool:
+        """Whether `LEADER_RERUN` may still make up for the interrupted run. Its `note` has the details."""
+        return self.variant in (ProblemVariant.RERUN_PENDING, ProblemVariant.RERUN_ACTIVE)
+
     def to_json(self) -> dict[str, Any]:
         """Return the public fields."""
         return {name: getattr(self, name) for name in self.JSON_FIELDS}
