@@ -21,6 +21,7 @@ from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.cron.ownership import CRON_SPOOLS, crontab_user
 from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
 from leader.doctor.cron_lock_rules import find_flock_lines
 from leader.doctor.crontab import check_crontab
 from leader.errors import UsageError
@@ -95,12 +96,14 @@ def check_files(
     elections: Collection[str],
     host: CronHostEnvironment,
     unchecked_severity: FindingSeverity = FindingSeverity.WARNING,
+    cluster: ClusterJobFacts = NO_CLUSTER,
 ) -> Iterator[DoctorFinding]:
     """Check crontabs, each with its own limits. Election names are not checked if `elections` is empty.
 
     A file that exceeds its limits gets one finding, of `unchecked_severity`.
     """
     jobs: JobIndex = {}
+    definitions: list[JobDefinition] = []
     host = replace(host, flock_lines=list(find_flock_lines(files)))
     privileged = [file for file in files if is_privileged(file.name, host)]
     others = [file for file in files if not is_privileged(file.name, host)]
@@ -117,9 +120,12 @@ def check_files(
                 finding = unchecked_finding(summary, "move its longest commands into scripts, or split it")
                 yield replace(finding, severity=unchecked_severity)
                 continue
-            findings, changed_jobs = result
+            findings, its_definitions, changed_jobs = result
+            if group is privileged:
+                definitions += its_definitions
             jobs.update(changed_jobs)  # for the child process that continues after a failure
             yield from findings
+    yield from check_job_controls(definitions, cluster)
 
 
 def unchecked_finding(summary: str, remedy: str) -> DoctorFinding:
@@ -129,7 +135,8 @@ def unchecked_finding(summary: str, remedy: str) -> DoctorFinding:
 
 def _check(
     file: CrontabFile, elections: Collection[str], host: CronHostEnvironment
-) -> tuple[list[DoctorFinding], JobIndex]:
-    """Return a crontab's findings, and the entries of `host.jobs` that it has extended."""
-    findings = check_crontab(file, elections, host)
-    return findings, {key: lines for key, lines in (host.jobs or {}).items() if lines[-1].file == file.name}
+) -> tuple[list[DoctorFinding], list[JobDefinition], JobIndex]:
+    """Return a crontab's findings, its jobs, and the entries of `host.jobs` that it has extended."""
+    findings, definitions = check_crontab(file, elections, host)
+    extended = {key: lines for key, lines in (host.jobs or {}).items() if lines[-1].file == file.name}
+    return findings, definitions, extended

@@ -32,6 +32,7 @@ from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.configuration import skipped_configuration_note
+from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts
 from leader.errors import ConfigurationError, UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.options import parse_duration_option
@@ -47,16 +48,17 @@ DURATION_METAVAR = "D"
 HELP = {"-h", "--help"}
 
 
-def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
+def check_crontabs(
+    paths: Iterable[str], config: Config | None, socket: str, cluster: ClusterJobFacts = NO_CLUSTER
+) -> list[DoctorFinding]:
     """Check crontab files; without a configuration, skip the checks that need one.
 
     Raises:
         UsageError: a file cannot be read.
     """
     host = doctor_host(config, socket)
-    return list(
-        check_files([read_file(path, host) for path in paths], config.elections if config else (), host)
-    )
+    files = [read_file(path, host) for path in paths]
+    return list(check_files(files, config.elections if config else (), host, cluster=cluster))
 
 
 def check_crontabs_offline(paths: Iterable[str], config_path: str) -> list[DoctorFinding]:
@@ -75,7 +77,9 @@ def check_crontabs_offline(paths: Iterable[str], config_path: str) -> list[Docto
     return [*notes, *check_files(files, elections, host, FindingSeverity.CRITICAL)]
 
 
-def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
+def check_installed_crontabs(
+    paths: Iterable[str], config: Config | None, socket: str, cluster: ClusterJobFacts = NO_CLUSTER
+) -> list[DoctorFinding]:
     """Check this machine's crontabs and cron daemon, and return the findings.
 
     An unreadable file produces a warning, not an exception.
@@ -93,7 +97,8 @@ def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket
             remedy = "make it readable, or split it into smaller files"
             findings.append(unchecked_finding(str(error).rpartition(": ")[0], remedy))
     elections = config.elections if config else ()
-    return [*findings, *check_files(without_ignored_copies(files, elections, host), elections, host)]
+    originals = without_ignored_copies(files, elections, host)
+    return [*findings, *check_files(originals, elections, host, cluster=cluster)]
 
 
 def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvironment:

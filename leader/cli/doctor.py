@@ -15,7 +15,7 @@ from typing import Annotated
 import typer
 
 from leader import __version__
-from leader.api.job_control import fetch_annotations
+from leader.api.job_control import fetch_annotations, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient
 from leader.api.transport import parse_json_object, send_request
 from leader.base.clock import now_ns, wall_ms
@@ -37,13 +37,14 @@ from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.job_lines import cron_root
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import CONFIGURATION_SKIPPED, check_values
+from leader.doctor.cron_chain_rules import ClusterJobFacts
 from leader.doctor.inventory import check_command_differences, check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
 from leader.doctor.probe_factory import make_probes
 from leader.doctor.safeguards import SAFEGUARD_OFF, check_safeguards, check_without_agent
 from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.errors import ConfigurationError, UsageError
+from leader.errors import ConfigurationError, LeaderError, UsageError
 from leader.jobs.options import parse_duration_option
 from leader.membership.entry import decode
 from leader.problems.configured_safeguards import check_configured_safeguards
@@ -236,14 +237,14 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     if loaded is not None and sys.stderr.isatty():
         seconds = math.ceil(loaded.quorum.held_lease_ms * WATCHED_LEASES / 1000)
         print(f"Watching the Redis servers and the other nodes for {seconds} s …", file=sys.stderr)
-    check = check_crontabs if crontabs else check_installed_crontabs
-    found += check(paths, loaded, socket)
-    checked = ["the agent", "this machine", *checked]
-    if loaded is not None:
-        findings, cluster_facts = asyncio.run(check_cluster(loaded, timeout_ms))
-        found += findings
-        checked = [*cluster_facts, *checked]
+    findings, cluster_facts, older = (
+        asyncio.run(check_cluster(loaded, timeout_ms)) if loaded else ([], [], {})
+    )
+    checked = [*cluster_facts, "the agent", "this machine", *checked]
     agent = make_client(socket, timeout)
+    check = check_crontabs if crontabs else check_installed_crontabs
+    found += check(paths, loaded, socket, ClusterJobFacts(_fetch_job_names(agent) if paths else None, older))
+    found += findings
     agent_facts, verdict = collect_agent_facts(agent)
     found += check_local_node(loaded, agent_facts)
     found += check_published_inventories(socket, timeout_ms)
@@ -252,6 +253,14 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     checked += safeguard_facts
     print_findings(found, checked, verdict, as_json=as_json, is_verbose=verbose)
     raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
+
+
+def _fetch_job_names(agent: ReadOnlyAgentClient) -> set[str] | None:
+    """Return the names of the cluster's current jobs, or None if the agent cannot tell."""
+    try:
+        return {job.job for job in fetch_job_status(agent).jobs if not job.removed}
+    except LeaderError:
+        return None
 
 
 def is_node(config: str, socket: str) -> bool:
@@ -327,8 +336,13 @@ def _note(note: str) -> DoctorFinding:
     )
 
 
-async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFinding], list[str]]:
-    """Check the Redis servers and the other nodes; return the findings and a summary of the checks."""
+async def check_cluster(
+    config: Config, timeout_ms: int
+) -> tuple[list[DoctorFinding], list[str], dict[str, list[str]]]:
+    """Check the Redis servers and the other nodes.
+
+    Return the findings, a summary of the checks, and each election's candidates that lack the job controls.
+    """
     probes = make_probes(config)
     results = await asyncio.gather(*(probe.examine(timeout_ms * MILLISECOND_NS) for probe in probes))
     cluster_facts = collect_cluster_facts(config, results)
@@ -345,7 +359,8 @@ async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFin
         f"{format_count(len(results), 'Redis server')} ({instances.describe_latency(quorum)})",
         f"other nodes: {', '.join(others) or 'none'}",
     ]
-    return [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)], checked
+    findings = [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)]
+    return findings, checked, nodes.candidates_without_job_controls(cluster_facts)
 
 
 def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -> nodes.ClusterDiagnosticData:

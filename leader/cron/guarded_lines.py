@@ -76,7 +76,7 @@ class LeaderCommandArguments:
     shell: str = ""
     """The full path of the shell that `leader-once` gives the line to."""
 
-    @property
+    @cached_property
     def settings(self) -> JobSettings:
         """The settings of a valid job."""
         return JobSettings.from_options(self.values)
@@ -85,6 +85,11 @@ class LeaderCommandArguments:
     def skips_overlapping_runs(self) -> bool:
         """Whether a valid job skips a run while its previous one is active."""
         return OVERLAP.from_options(self.values) == "skip"
+
+    @property
+    def prevents_overlap(self) -> bool:
+        """Whether a valid job's run is skipped or waits while its previous one is active."""
+        return self.skips_overlapping_runs or self.settings.has_lock
 
     @property
     def gap_ms(self) -> int:

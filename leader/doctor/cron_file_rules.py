@@ -1,5 +1,6 @@
 """Rules for crontab content that cron ignores or misreads."""
 
+import codecs
 import re
 import shlex
 import stat
@@ -9,7 +10,8 @@ from pathlib import PurePath
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
 from leader.cron.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
-from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
+from leader.cron.crontab_file import UTF16_MARKS, has_cr_line_endings
+from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect
 from leader.cron.guard_coverage import HARMLESS
 from leader.cron.guarded_lines import WRAPPERS
 from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
@@ -42,6 +44,32 @@ KNOWN_COMMANDS = {
     "wait",
 }
 """First words that are no user names, even if no program has that name."""
+ENCODING_REMEDY = "save it as UTF-8 without a byte-order mark, with LF at line ends"
+
+
+def check_encoding(content: bytes, cron: CronDialect, name: str) -> Iterator[CrontabProblem]:
+    """Report encodings and line endings that cron misreads."""
+    if content.startswith(UTF16_MARKS):
+        yield _encoding_problem(0, "it is saved as UTF-16", f"{cron.name} cannot read that")
+        return
+    if content.startswith(codecs.BOM_UTF8):
+        yield _encoding_problem(
+            1, "it starts with a byte-order mark", f"{cron.name} treats it as part of the line"
+        )
+    if has_cr_line_endings(content):
+        remedy = rf"{ENCODING_REMEDY}: sed -i 's/\r/\n/g' {shlex.quote(name)}"
+        yield _encoding_problem(0, "its lines end with CR", "cron reads the whole file as one line", remedy)
+    elif b"\r\n" in content:
+        number = content[: content.index(b"\r\n")].count(b"\n") + 1
+        impact = "cron keeps the CR in each command and blank line"
+        remedy = rf"{ENCODING_REMEDY}: sed -i 's/\r$//' {shlex.quote(name)}"
+        yield _encoding_problem(number, "its lines end with CR LF", impact, remedy)
+
+
+def _encoding_problem(
+    number: int, summary: str, impact: str, remedy: str = ENCODING_REMEDY
+) -> CrontabProblem:
+    return CrontabProblem(CRITICAL, "crontab-encoding", number, summary, impact, remedy)
 
 
 def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import NamedTuple
 
+from leader.api.job_settings import LOCK
 from leader.base.shell_parser import SimpleShellCommand
 from leader.cron.crontab_file import CrontabFile
 from leader.cron.guarded_lines import WRAPPERS, ParsedShellLine, command_name, program_name, simple_commands
@@ -40,7 +41,7 @@ def find_flock_lines(files: Iterable[CrontabFile]) -> Iterator[tuple[str, str]]:
 def check_skipped_scheduler(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a framework's scheduler whose runs the guard skips, unless cron would skip them anyway."""
     for line in crontab.guarded if crontab.host.cron.starts_overlapping_runs else ():
-        skips = any(job.skips_overlapping_runs for job in line.once_jobs)
+        skips = any(job.prevents_overlap for job in line.once_jobs)
         if skips and LARAVEL_SCHEDULER.search(line.entry.line):
             summary = "schedule:run is skipped while one of its tasks is still running"
             yield CrontabProblem(
@@ -91,19 +92,19 @@ def _check_command(
     fails = GIVES_UP.search(flock.options) and not hides_conflict
     setting = "LEADER_OVERLAP=skip at the start of the command" if line.job else "leader once --overlap skip"
     severity, remedy = WARNING, f"replace flock with {setting}"
+    if is_shared:
+        setting = "LEADER_LOCK=NAME" if line.job else "leader once --lock NAME (LEADER_LOCK)"
+        remedy = f"use {setting} with one name for all these jobs; keep flock only against unguarded programs"
     if not line.job and _wraps_guard(script, command):
         summary = "flock is outside the guard, and keeps the leader from calling it while a run is active"
         impact = "the other nodes then report a missed run"
         if is_shared:
-            remedy = "keep the lock, since another job shares it, but move flock inside the guard"
-    elif all(job.skips_overlapping_runs for job in line.once_jobs):
+            remedy += ", and then inside the guard"
+    elif all(job.settings[LOCK] if is_shared else job.prevents_overlap for job in line.once_jobs):
         return None  # the guard prevents overlaps, so this lock is against other programs
     elif is_shared:
         severity, summary = INFO, f"another job shares the lock {flock.path}"
         impact = "a local lock keeps them apart only on one node, so they can overlap after a hand-over"
-        remedy = "keep flock, with a lock file that all nodes share"
-        if fails:
-            remedy += "; add -E 0 if a run that does not get the lock should raise no alert"
     elif fails:
         summary = "flock fails while the previous run is active"
         impact = f"the skipped run raises an alert; and {LOCAL_LOCK}"

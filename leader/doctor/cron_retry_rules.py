@@ -71,6 +71,8 @@ def check_retry_delays(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             impact = "that run cancels the remaining retries, and the failure raises an alert"
             if job.skips_overlapping_runs:
                 impact = "scheduled runs are skipped meanwhile"
+            elif job.settings.has_lock:
+                impact = "it keeps its lock meanwhile, so other runs wait or are skipped"
             remedy = "use fewer retries or a shorter delay"
             yield CrontabProblem(WARNING, "crontab-retry-delay", line.entry.number, summary, impact, remedy)
 

@@ -88,6 +88,19 @@ def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, summary, impact, remedy)
 
 
+def check_inherited_parents(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone."""
+    last_number = max((line.entry.number for line in crontab.lines if line.job), default=0)
+    for setting in crontab.crontab.settings if crontab.host.cron.supports_variables else ():
+        if setting.name == "LEADER_NEEDS" and setting.value and setting.number < last_number:
+            summary = "LEADER_NEEDS is on a line of its own"
+            impact = "every job below it waits for those jobs, and does not start if one of them fails"
+            remedy = (
+                f"write it in each line that needs it: LEADER_NEEDS={''.join(setting.value.split())} COMMAND"
+            )
+            yield CrontabProblem(WARNING, "crontab-parent-inherited", setting.number, summary, impact, remedy)
+
+
 def check_trailing_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report settings of leader-once that come after the last job."""
     last_number = max((line.entry.number for line in crontab.lines), default=0)
@@ -254,6 +267,7 @@ RULES = (
     check_variables,
     check_variables_without_shell,
     check_once_variables,
+    check_inherited_parents,
     check_trailing_variables,
     check_variable_position,
     check_spaced_assignments,

@@ -23,7 +23,7 @@ from leader.doctor import (
     cron_timing_rules,
     cron_variable_rules,
 )
-from leader.doctor.cron_encoding import check_encoding
+from leader.doctor.cron_chain_rules import JobDefinition, job_definitions
 from leader.doctor.cron_problem import CrontabProblem, apply_edits
 
 RULES = (
@@ -66,11 +66,14 @@ SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election", "crontab-progr
 
 def check_crontab(
     file: CrontabFile, elections: Collection[str], host: CronHostEnvironment
-) -> list[DoctorFinding]:
-    """Run all rules on a crontab. Election names are not checked if `elections` is empty."""
+) -> tuple[list[DoctorFinding], list[JobDefinition]]:
+    """Return a crontab's own findings, and its jobs for the rules that span several crontabs.
+
+    Election names are not checked if `elections` is empty.
+    """
     load = load_crontab if host.owner_of(file.name) else load_draft
     crontab = load(file.name, file.text, host, elections, file.status)
-    return to_findings(crontab, find_problems(crontab, file.content))
+    return to_findings(crontab, find_problems(crontab, file.content)), list(job_definitions(crontab))
 
 
 def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tuple[int, str]]:
@@ -101,7 +104,7 @@ def find_problems(
     if crontab.host.scheduler:
         skipped = {*skipped, *SYSTEM_CRON_RULES}
     else:
-        problems += check_encoding(content, crontab.host.cron, crontab.name)
+        problems += cron_file_rules.check_encoding(content, crontab.host.cron, crontab.name)
     for rule in rules:
         if rule not in skipped:
             problems += rule(crontab)

@@ -17,8 +17,12 @@ from leader.problems.safeguards import SafeguardReason, reason_on
 
 LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"
 SINGLE_GUARD_REMEDY = "put the whole line under one guard, on a fixed schedule that is longer than the gap"
-SHORT_DELAY_REMEDY = "raise LEADER_CATCH_UP to the longest delay at which the run is still wanted, such as 6h"
-EVERY_MINUTE_REMEDY = "remove LEADER_CATCH_UP from the line, since its next run always comes first"
+SHORT_DELAY_REMEDY = (
+    "raise LEADER_CATCH_UP or LEADER_RERUN to the longest delay at which the run is still wanted, such as 6h"
+)
+EVERY_MINUTE_REMEDY = (
+    "remove LEADER_CATCH_UP or LEADER_RERUN from the line, since its next run always comes first"
+)
 NO_CRONTAB_REMEDY = (
     "install the crontab there, or if it should never lead, as with `leader setup --join --observer`, "
     "run there: leader config set node.observer true"
@@ -69,7 +73,7 @@ def _erasure_fault(
 
 
 def _late_start_fault(line: GuardedCrontabLine, node: NodeCronSnapshot) -> Fault | None:
-    """Return why a line's `LEADER_CATCH_UP` cannot act, or None if it can."""
+    """Return why a line's `LEADER_CATCH_UP` or `LEADER_RERUN` cannot act, or None if it can."""
     if path := node.unloaded_path(line):
         return f"cron may not have reloaded {path}", "restart cron there"
     name = f"{line.job} ({line.location})"

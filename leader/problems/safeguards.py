@@ -18,7 +18,7 @@ class SafeguardName(StrEnum):
     CRASH_SURVIVAL = "crash-survival"
     ALERT_DELIVERY = "alert-delivery"
     CATCH_UP = "catch-up"
-    """It is listed only if a line has `LEADER_CATCH_UP`."""
+    """It is listed only if a line has `LEADER_CATCH_UP` or `LEADER_RERUN`."""
 
 
 class SafeguardState(StrEnum):

@@ -18,9 +18,11 @@ def check_text(
     status: os.stat_result | None = None,
 ) -> list[DoctorFinding]:
     """Return the findings for `text`, as the decoded content of the file `name`."""
-    return check_crontab(SimpleNamespace(name=name, text=text, content=b"", status=status), elections, host)
+    return check_crontab(SimpleNamespace(name=name, text=text, content=b"", status=status), elections, host)[
+        0
+    ]
 
 
 def check_file(path: str, elections: Collection[str], host: CronHostEnvironment) -> list[DoctorFinding]:
     """Return the findings for a file, or for standard input."""
-    return check_crontab(read_file(path, host), elections, host)
+    return check_crontab(read_file(path, host), elections, host)[0]

@@ -10,6 +10,10 @@ from leader.config.load import DEFAULT_PATH, load
 from leader.cron.container.scheduler_file import SchedulerCrontab
 from leader.cron.crontab_file import load_crontab
 from leader.cron.host import local_host
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.cron_chain_rules import check_job_controls, job_definitions
+from leader.doctor.cron_variable_rules import check_inherited_parents
+from leader.doctor.crontab import to_findings
 from leader.errors import ConfigurationError
 from leader.scheduler.lines import read_scheduler_crontab, scheduled_lines
 from leader.scheduler.timetable import ScheduledLine
@@ -19,8 +23,8 @@ MAX_REPORTED_LINES = 10
 
 def load_checked_crontab(
     file: str, socket: str, scheduler_pid: int, *, needs_configuration: bool
-) -> tuple[SchedulerCrontab, list[ScheduledLine]]:
-    """Return the crontab and its lines.
+) -> tuple[SchedulerCrontab, list[ScheduledLine], list[str]]:
+    """Return the crontab, its lines, and the warnings about its chains of jobs.
 
     Raises:
         ConfigurationError: with one sentence for each bad line or variable.
@@ -37,9 +41,17 @@ def load_checked_crontab(
             raise ConfigurationError(f"environment: {error}")
     elections = _configured_elections() if needs_configuration else ()
     parsed = load_crontab(crontab.name, crontab.text, host, elections)
-    if findings := scheduler_refusals(parsed)[:MAX_REPORTED_LINES]:
-        raise ConfigurationError("; ".join(filter(None, (each.what, each.remedy))) for each in findings)
-    return crontab, list(scheduled_lines(parsed))
+    if refusals := scheduler_refusals(parsed):
+        raise ConfigurationError(_sentences(refusals))
+    findings = to_findings(parsed, list(check_inherited_parents(parsed)))
+    findings += check_job_controls(list(job_definitions(parsed)))
+    if refusals := [finding for finding in findings if finding.severity is FindingSeverity.CRITICAL]:
+        raise ConfigurationError(_sentences(refusals))
+    return crontab, list(scheduled_lines(parsed)), _sentences(findings)
+
+
+def _sentences(findings: list[DoctorFinding]) -> list[str]:
+    return ["; ".join(filter(None, (each.what, each.remedy))) for each in findings[:MAX_REPORTED_LINES]]
 
 
 def _configured_elections() -> tuple[str, ...]:

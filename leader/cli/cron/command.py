@@ -6,6 +6,7 @@ process, which keeps typer, the doctor and the parsers out of its memory.
 
 import gc
 import os
+import sys
 from contextlib import suppress
 
 from leader.base import clock
@@ -23,7 +24,7 @@ from leader.scheduler.service import HANDLED_SIGNALS, STOP_SIGNALS, Scheduler
 from leader.scheduler.timetable import ScheduledLine
 
 MAX_CHECK_CPU_S, CHECK_TIMEOUT_S = 15.0, 300.0
-CheckedCrontab = tuple[SchedulerCrontab, list[ScheduledLine]]
+CheckedCrontab = tuple[SchedulerCrontab, list[ScheduledLine], list[str]]
 
 
 def main(arguments: list[str]) -> int | None:
@@ -43,7 +44,9 @@ def main(arguments: list[str]) -> int | None:
     gc.enable()  # the entry point disables it during the imports
     if "--check" in parsed.values:
         socket = os.path.abspath(choose_client_socket(os.environ))  # noqa: PTH100 - a string
-        _, lines = _check(files[0], socket, needs_configuration=False)
+        _, lines, warnings = _check(files[0], socket, needs_configuration=False)
+        for warning in warnings:
+            print(f"warning: {printable(warning)}", file=sys.stderr)
         print(f"{printable(files[0])} is valid, and has {format_count(len(lines), 'scheduled line')}")
         return 0
     with SignalPipe(set(HANDLED_SIGNALS)) as signals:
@@ -53,7 +56,7 @@ def main(arguments: list[str]) -> int | None:
 def _serve(file: str, signals: SignalPipe) -> int:
     started_ms = clock.wall_ms()
     paths = choose_runtime_paths(os.environ)
-    crontab, lines = _check(file, str(paths.socket), needs_configuration=True)
+    crontab, lines, _ = _check(file, str(paths.socket), needs_configuration=True)
     if not STOP_SIGNALS.isdisjoint(signals.wait(clock.now_ns())):
         return 0
     lock = lock_runtime_directory(paths)

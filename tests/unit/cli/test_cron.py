@@ -136,3 +136,21 @@ def test_bad_variable_or_directory_gets_one_sentence_and_starts_nothing(director
     result = run_cron(directory, "crontab", **valid | {variable: value})
     assert (result.returncode, result.stdout, result.stderr.count("\n")) == (78, "", 1), result.stderr
     assert cause in result.stderr
+
+
+def test_certain_cycle_is_refused(check):
+    """None of its jobs could ever start."""
+    with pytest.raises(ConfigurationError, match="a needs b, which needs a"):
+        check(b"@daily LEADER_JOB=a LEADER_NEEDS=b true\n@daily LEADER_JOB=b LEADER_NEEDS=a true\n")
+
+
+@pytest.mark.usefixtures("check")
+def test_unknown_or_inherited_parent_is_only_a_warning(tmp_path):
+    """Another container may run that job."""
+    file = tmp_path / "crontab"
+    file.write_text(f"LEADER_NEEDS=dump\n{GOOD}")
+    *_, (inherited, unknown) = load_checked_crontab(
+        str(file), "/run/a.sock", os.getpid(), needs_configuration=False
+    )
+    assert ":1: LEADER_NEEDS is on a line of its own" in inherited
+    assert ":2: report needs dump, which is no job" in unknown

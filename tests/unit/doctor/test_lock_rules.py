@@ -23,6 +23,8 @@ from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
         (GUARDED + "(flock -n 9 || exit 0; job) 9>/run/a.lock", "info flock"),
         (GUARDED + "LEADER_OVERLAP=skip flock -n /run/deploy.lock job", ""),
         (EVERY + "leader once a --overlap skip -- flock -n /run/deploy.lock job", ""),
+        (GUARDED + "LEADER_OVERLAP=wait flock -n /run/deploy.lock job", ""),
+        (GUARDED + "LEADER_LOCK=db flock -n /run/deploy.lock job", ""),
         (GUARDED + "flock -s /run/deploy.lock job", ""),
         (GUARDED + "job flock -n", ""),
         (EVERY + "leader is-leader && flock -n /run/a.lock job", ""),
@@ -56,11 +58,11 @@ def flock_remedies(*texts: str) -> list[str]:
         EVERY + "flock /run/import job unguarded",
     ],
 )
-def test_lock_that_different_jobs_share_is_kept(other: str) -> None:
+def test_lock_that_different_jobs_share_becomes_a_cluster_lock(other: str) -> None:
     """LEADER_OVERLAP=skip would let them run together. They may be in different files."""
     line = GUARDED + "LEADER_JOB=hourly flock -n /run/import job"
     for texts in ([f"{other}\n{line}"], [line, other]):
-        assert {remedy.split()[0] for remedy in flock_remedies(*texts)} == {"keep"}
+        assert {"LEADER_LOCK" in remedy for remedy in flock_remedies(*texts)} == {True}
 
 
 @pytest.mark.parametrize(
@@ -70,6 +72,12 @@ def test_lock_of_one_job_is_replaced(other: str) -> None:
     """The job's other line, a similar path and a comment do not share it."""
     remedies = flock_remedies(f"{GUARDED}LEADER_JOB=a flock -n /run/a job\n{other}")
     assert {remedy.split()[0] for remedy in remedies} == {"replace"}
+
+
+@pytest.mark.parametrize(("setting", "count"), [("LEADER_OVERLAP=skip", 2), ("LEADER_LOCK=db", 0)])
+def test_only_a_cluster_lock_ends_the_advice_for_a_shared_flock(setting: str, count: int) -> None:
+    """Skipping keeps a job apart only from itself."""
+    assert len(flock_remedies(*(f"{GUARDED}{setting} flock /run/db job {name}" for name in "ab"))) == count
 
 
 def test_laravel_scheduler_is_advised_never_to_skip() -> None:

@@ -1,0 +1,168 @@
+"""Rules for job controls that need several crontabs or the cluster: parents, cycles and older nodes."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import field
+from difflib import get_close_matches
+from graphlib import CycleError, TopologicalSorter
+from itertools import islice, pairwise
+
+from leader.api.job_settings import RERUN, SLOW_AFTER, JobSettings
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
+from leader.base.sanitize import printable
+from leader.cron.inventory_lines import schedule_text
+from leader.cron.parser import ParsedCrontab
+from leader.doctor import DoctorFinding
+from leader.doctor.cron_problem import CRITICAL, WARNING
+from leader.model.runs import JobKey
+from leader.problems.model import list_names
+
+MAX_FINDINGS = 20
+"""For unknown parents, and for cycles. Each one costs a search through all jobs."""
+
+
+@immutable
+class ClusterJobFacts:
+    """What the running cluster adds to the checked crontabs. The default is for a check without one."""
+
+    job_names: Collection[str] | None = None
+    """The jobs on all nodes, including those that only a timer or the library starts."""
+    older_candidates: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """By election, the nodes that can lead it but lack the job controls."""
+
+
+NO_CLUSTER = ClusterJobFacts()
+
+
+@immutable
+class JobDefinition:
+    """One valid call of a job in a crontab."""
+
+    key: JobKey
+    location: str
+    timing: tuple[str, str]
+    """The schedule and its time zone, as they are written."""
+    settings: JobSettings
+    mentions_rerun: bool
+    """Also true for `LEADER_RERUN=0`, which marks a job that must not be repeated."""
+
+
+def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
+    """Yield the jobs of a crontab."""
+    for line in crontab.guarded:
+        for job in filter(lambda job: job.names, line.once_jobs):
+            key = job.names[0], job.values.get("--election", "default")
+            location = printable(f"{crontab.name}:{line.entry.number}")
+            timing = schedule_text(line.entry), line.entry.zone_name(crontab.host.cron)
+            yield JobDefinition(key, location, timing, job.settings, bool(job.values.get(RERUN.option)))
+
+
+def check_job_controls(
+    jobs: Sequence[JobDefinition], cluster: ClusterJobFacts = NO_CLUSTER
+) -> list[DoctorFinding]:
+    """Check the jobs of all crontabs together."""
+    graph = _JobGraph(jobs)
+    return [
+        *islice(_cycles(graph), MAX_FINDINGS),
+        *islice(_unknown_parents(jobs, cluster.job_names), MAX_FINDINGS),
+        *_missing_reruns(jobs, graph),
+        *_older_candidates(jobs, cluster.older_candidates),
+    ]
+
+
+class _JobGraph:
+    def __init__(self, jobs: Sequence[JobDefinition]) -> None:
+        self.lines: dict[JobKey, list[JobDefinition]] = {}
+        for job in jobs:
+            self.lines.setdefault(job.key, []).append(job)
+        self._first_by_name = {key[0]: key for key in sorted(self.lines, reverse=True)}
+
+    def parents(self, job: JobDefinition) -> list[JobKey]:
+        """Return the parents that have a line. Like the agent, prefer those in the job's own election."""
+        keys = ((name, job.key[1]) for name in job.settings.parents if name in self._first_by_name)
+        return [key if key in self.lines else self._first_by_name[key[0]] for key in keys]
+
+
+def _cycles(graph: _JobGraph) -> Iterator[DoctorFinding]:
+    edges = {key: [each for job in jobs for each in graph.parents(job)] for key, jobs in graph.lines.items()}
+    while cycle := _find_cycle(edges):
+        lines = [
+            job for key, parent in pairwise(cycle) for job in graph.lines[key] if parent in graph.parents(job)
+        ]
+        # Jobs that are due at different times can take turns, once one of them has been started by hand.
+        timings = {job.timing for key in cycle for job in graph.lines[key]}
+        is_certain = len(timings) == 1 or len(set(cycle)) == 1
+        first, *others = (name for name, _ in cycle)
+        yield DoctorFinding(
+            CRITICAL if is_certain else WARNING,
+            "crontab-parent-cycle",
+            f"{lines[0].location}: {first} needs {', which needs '.join(others)}",
+            "no job of a cycle can start"
+            + ("" if is_certain else " while the one before it has not succeeded"),
+            f"remove {others[0]} from the LEADER_NEEDS of {first}, or break the cycle elsewhere",
+        )
+        edges = {key: parents for key, parents in edges.items() if key not in cycle}
+
+
+def _find_cycle(edges: Mapping[JobKey, Sequence[JobKey]]) -> list[JobKey]:
+    """Return jobs of which each needs the next, with the first one repeated at the end; or nothing."""
+    try:
+        TopologicalSorter(edges).prepare()
+    except CycleError as error:
+        return list(reversed(error.args[1]))
+    return []
+
+
+def _unknown_parents(
+    jobs: Sequence[JobDefinition], cluster_names: Collection[str] | None
+) -> Iterator[DoctorFinding]:
+    """Warn once of each unknown parent. It is not critical: a timer's job is unknown until its first run."""
+    known = {job.key[0] for job in jobs}.union(cluster_names or ())
+    searched = "in the checked files" if cluster_names is None else "that the cluster knows"
+    children = {name: job for job in reversed(jobs) for name in job.settings.parents if name not in known}
+    for name, job in sorted(children.items()):
+        similar = get_close_matches(name, known - {job.key[0]}, 1)
+        remedy = f"write {similar[0]}" if similar else f"give that job's line LEADER_JOB={name}"
+        yield DoctorFinding(
+            WARNING,
+            "crontab-parent-unknown",
+            f"{job.location}: {job.key[0]} needs {name}, which is no job {searched}",
+            "without that job's success it does not start, and raises an alert",
+            f"{remedy}, unless another crontab, a timer or a program starts {name}",
+        )
+
+
+def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[DoctorFinding]:
+    windows_ms = {job.key: job.settings[RERUN] for job in jobs if job.settings[RERUN]}
+    for job in jobs:
+        parent = next((key for key in graph.parents(job) if key in windows_ms), None)
+        if parent and not job.mentions_rerun:
+            yield DoctorFinding(
+                WARNING,
+                "crontab-parent-rerun",
+                f"{job.location}: {job.key[0]} lacks the LEADER_RERUN of {parent[0]}, for which it waits",
+                f"a crash during the wait interrupts both, and only {parent[0]} is repeated",
+                f"add LEADER_RERUN={format_duration(windows_ms[parent])}, "
+                "or LEADER_RERUN=0 if the job is not safe to repeat",
+            )
+
+
+def _older_candidates(
+    jobs: Sequence[JobDefinition], older: Mapping[str, Sequence[str]]
+) -> Iterator[DoctorFinding]:
+    affected = [job for job in jobs if job.key[1] in older and _uses_job_controls(job.settings)]
+    if affected:
+        nodes = list_names(sorted({node for job in affected for node in older[job.key[1]]}))
+        names = list_names(sorted({job.key[0] for job in affected}))
+        yield DoctorFinding(
+            WARNING,
+            "node-ignores-settings",
+            f"{nodes} can lead with a version that is too old for the settings of {names}",
+            "it ignores LEADER_NEEDS, LEADER_LOCK, LEADER_RERUN and LEADER_SLOW_AFTER, "
+            "and refuses a line with their options or with LEADER_OVERLAP=wait",
+            "upgrade it, and run leader pause there until then",
+        )
+
+
+def _uses_job_controls(settings: JobSettings) -> bool:
+    return bool(settings.parents or settings.has_lock or settings[RERUN] or settings[SLOW_AFTER])

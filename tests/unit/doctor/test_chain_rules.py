@@ -1,0 +1,95 @@
+"""The doctor's rules for `LEADER_NEEDS`, `LEADER_RERUN` and nodes that lack them."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.cli.crontab_files import check_files
+from leader.cron.crontab_file import CrontabFile
+from leader.doctor.cron_chain_rules import ClusterJobFacts
+from leader.doctor.nodes import candidates_without_job_controls
+from leader.membership.entry import PAUSED_INDEFINITELY, RUN_TICKETS
+from tests.unit.doctor.crontab_cases import HOST, ONCE
+from tests.unit.doctor.test_node_rules import ENTRY, cluster_data
+
+
+def line(job, settings="", hour="2"):
+    """Return the line of a named job."""
+    return f"0 {hour} * * * LEADER_JOB={job} {settings} job\n"
+
+
+def findings(*texts, **cluster):
+    """Check these guarded crontabs together."""
+    files = [CrontabFile(f"draft{number}", (ONCE + text).encode()) for number, text in enumerate(texts)]
+    return list(check_files(files, (), replace(HOST, keeps_output=True), cluster=ClusterJobFacts(**cluster)))
+
+
+def test_correct_chain_with_locks_and_reruns_has_no_finding():
+    """The parent may be in a later file."""
+    dump = line("dump", "LEADER_LOCK=db LEADER_RERUN=6h LEADER_SLOW_AFTER=30m")
+    others = line("upload", "LEADER_NEEDS=dump LEADER_RERUN=6h")
+    others += line("index", "LEADER_LOCK=db LEADER_OVERLAP=wait", hour="*")
+    assert findings(dump + others) == findings(others, dump) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (line("a", "LEADER_NEEDS=b"), "warning parent-unknown"),
+        ("@daily leader once a --needs b -- job\n", "warning parent-unknown"),
+        (line("a", "LEADER_NEEDS=b") + line("b", "LEADER_ELECTION=other"), ""),
+        (line("a", "LEADER_NEEDS=b,c") + line("b", "LEADER_NEEDS=c") + line("c"), ""),
+        (line("a", "LEADER_NEEDS=a"), "critical parent-cycle"),
+        (line("a", "LEADER_NEEDS=b") + line("b", "LEADER_NEEDS=a"), "critical parent-cycle"),
+        (line("a", "LEADER_NEEDS=b") + line("b", "LEADER_NEEDS=a", hour="3"), "warning parent-cycle"),
+        (line("a", "LEADER_NEEDS=b") + line("b") + line("b", "LEADER_ELECTION=c LEADER_NEEDS=a"), ""),
+        (line("a") + "LEADER_NEEDS=a\n" + line("b"), "warning parent-inherited"),
+        ('LEADER_NEEDS=""\n' + line("b"), ""),
+        (line("a") + "LEADER_NEEDS=a\n", "warning setting-ignored"),
+        (
+            line("a", "LEADER_RERUN=1h") + line("b", "LEADER_NEEDS=a LEADER_CATCH_UP=1h"),
+            "warning parent-rerun",
+        ),
+        (line("a", "LEADER_RERUN=1h") + line("b", "LEADER_NEEDS=a LEADER_RERUN=0"), ""),
+        ('MAILTO=""\n' + line("a", "LEADER_NEEDS=b, job"), "critical refused"),
+        (line("a", "LEADER_NEED=b"), "warning setting-unknown"),
+        (line("a", "env LEADER_LOCK=db"), "warning setting-ignored"),
+    ],
+)
+def test_mistake_in_a_chain_gets_one_finding(text, expected):
+    """Only a line that can never run is critical."""
+    assert ", ".join(f"{f.severity} {f.code.removeprefix('crontab-')}" for f in findings(text)) == expected
+
+
+def test_parent_that_only_the_cluster_knows_is_accepted_and_suggested():
+    """A timer or another node's crontab starts it."""
+    assert findings(line("a", "LEADER_NEEDS=dump"), job_names={"dump"}) == []
+    assert findings(line("a", "LEADER_NEEDS=dmup"), job_names={"dump"})[0].remedy.startswith("write dump")
+
+
+def test_each_cycle_is_reported_once_across_files():
+    """A job that only needs a member of a cycle is not named."""
+    texts = (line(job, f"LEADER_NEEDS={parent}") for job, parent in ("ab", "bc", "ca", "da", "ee"))
+    assert [finding.what for finding in findings(*texts)] == [
+        "draft0:2: a needs b, which needs c, which needs a",
+        "draft4:2: e needs e",
+    ]
+
+
+@pytest.mark.parametrize("setting", ["NEEDS=b", "LOCK=db", "OVERLAP=wait", "RERUN=1h", "SLOW_AFTER=1h"])
+def test_older_candidate_is_reported_for_the_jobs_that_it_would_mishandle(setting):
+    """Older settings and other elections do not matter."""
+    text = line("a", f"LEADER_{setting}") + line("b", "LEADER_OVERLAP=skip LEADER_CATCH_UP=1h")
+    (finding,) = findings(text, older_candidates={"default": ["web2"]})
+    assert finding.what == "web2 can lead with a version that is too old for the settings of a"
+    assert findings(text, older_candidates={"other": ["web2"]}) == []
+
+
+def test_only_an_older_node_that_can_lead_is_an_older_candidate():
+    """An upgrade, a pause without an end or a priority of 0 ends the warning."""
+    others = (
+        replace(ENTRY, node="new", features=(RUN_TICKETS,)),
+        replace(ENTRY, node="paused", features=(PAUSED_INDEFINITELY,)),
+        replace(ENTRY, node="observer", priorities={"default": 0}),
+    )
+    assert candidates_without_job_controls(cluster_data(ENTRY, *others)) == {"default": ["web-1"]}
