@@ -339,12 +339,15 @@ def _annotations(agent: Agent, job: str = "") -> Steps[AnnotationReport]:
     """Return the annotations of a job name in all elections, or those of the cluster if it is ""."""
     keys = sorted(key for key in agent.job_service.history.jobs() if job in ("", key[0]))
     forecasts = yield from collect(agent.features.late_run_forecast, keys)
+    waits = yield from collect(agent.job_service.run_control.waits, keys)
     differences = yield from agent.features.inventory.call_in_steps(
         lambda inventory: find_command_differences(inventory.cluster.nodes().values(), job),
         list[CommandDifference](),
     )
     now_ms = clock.wall_ms()
-    return AnnotationReport(now_ms, agent.mutes.active(now_ms), tuple(forecasts), tuple(differences))
+    return AnnotationReport(
+        now_ms, agent.mutes.active(now_ms), tuple(forecasts), tuple(differences), tuple(waits)
+    )
 
 
 def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:

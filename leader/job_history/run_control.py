@@ -10,16 +10,18 @@ from typing import Any
 
 from leader.api.job_settings import ALERT_AFTER, DEFAULT_SETTINGS, JobSettings
 from leader.base.event_bus import EventListener
+from leader.base.fault_log import FaultLog
 from leader.base.validators import require_int, require_name
 from leader.job_history.ownership import LocalRunOwners, RunKey
 from leader.job_history.records import record_key
 from leader.job_history.store import JobHistoryStore
 from leader.model.gap import STOP_EVENT
 from leader.model.job_history import MAX_RUNNING_RUNS, JobHistoryEntry
-from leader.model.job_status import JobRunNotes
+from leader.model.job_status import JobRunNotes, JobWaits
 from leader.model.run_details import RunDetails
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
-from leader.model.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
+from leader.model.stop_causes import CANCELLED_WAIT_CODE, MAX_STOP_CAUSE_CHARS, StopCause
+from leader.problems.slow_runs import describe_awaited
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
@@ -69,6 +71,7 @@ class JobRunControl:
     def __init__(self, history: JobHistoryStore, records: SharedRecordStore | None = None) -> None:
         """Open the table of details in the replicated store `records`, or only in memory if it is None."""
         self._history = history
+        self._faults = FaultLog("the waiting runs of job %s cannot be listed")
         self.stop_requests = history.stop_requests
         self._details = (
             records.table(RUN_DETAILS_SCHEMA) if records else ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
@@ -164,6 +167,22 @@ class JobRunControl:
             attempts={run.nonce: run.attempts for run in runs if run.attempts > 1},
             stop_causes={run.nonce: run.stop_cause for run in runs if run.stop_cause},
         )
+
+    def waits(self, key: JobKey) -> JobWaits | None:
+        """Return a job's waiting runs and cancelled waits, or None if it has neither."""
+        with self._faults.contain(key[0]):
+            return self._find_waits(key)
+        return None
+
+    def _find_waits(self, key: JobKey) -> JobWaits | None:
+        job = self._history.get(key)
+        tickets = (self._history.tickets.get(key, run) for run in job.running)
+        waiting_for = {ticket.nonce: describe_awaited(job, ticket) for ticket in tickets if ticket.is_waiting}
+        recent = enumerate([run for run in job.runs if run.state != RunState.TAKEN][:MAX_STORED_RUNS])
+        cancelled = tuple(
+            index for index, run in recent if run.code == CANCELLED_WAIT_CODE and run.is_cancelled
+        )
+        return JobWaits(*key, waiting_for, cancelled) if waiting_for or cancelled else None
 
     def open_ticket(self, run: RunRecord, settings: JobSettings, *, is_waiting: bool) -> None:
         """Share with all nodes that a run waits, and the settings that they need."""

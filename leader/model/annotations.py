@@ -1,7 +1,7 @@
 """The JSON of `/v1/annotations`: the facts for displays that the closed documents have no fields for."""
 
 from leader.base.immutable import immutable
-from leader.model.job_status import CommandDifference, LateRunForecast
+from leader.model.job_status import CommandDifference, JobWaits, LateRunForecast
 from leader.model.mutes import Mute
 
 
@@ -16,3 +16,4 @@ class AnnotationReport:
     mutes: tuple[Mute, ...] = ()
     forecasts: tuple[LateRunForecast, ...] = ()
     command_differences: tuple[CommandDifference, ...] = ()
+    waits: tuple[JobWaits, ...] = ()

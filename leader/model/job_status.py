@@ -230,6 +230,18 @@ class LateRunForecast:
 
 
 @immutable
+class JobWaits:
+    """The runs of a job whose states would mislead, because their commands have not started."""
+
+    job: str
+    election: str
+    waiting_for: Mapping[str, str] = field(default_factory=dict)
+    """By run ID, the words that follow "waiting for". Such a run has the state `running`."""
+    cancelled: tuple[int, ...] = ()
+    """The indexes in `JobStatus.recent` of the cancelled waits. They have the state `stopped`."""
+
+
+@immutable
 class CommandDifference:
     """A named job whose command or `LEADER_*` settings differ between nodes."""
 
@@ -284,6 +296,7 @@ FIELD_MODELS: dict[str, type] = {
     "missed_runs": MissedRunStatus,
     "forecasts": LateRunForecast,
     "command_differences": CommandDifference,
+    "waits": JobWaits,
     "mutes": Mute,
     **dict.fromkeys(("active_runs", "cancelled_runs"), ActiveRun),
     **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),

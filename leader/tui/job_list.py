@@ -15,9 +15,11 @@ from leader.model.job_status import (
     JobRunSummary,
     JobStatus,
     JobStatusReport,
+    JobWaits,
     LateRunForecast,
     LateRunOutcome,
 )
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
 from leader.problems.model import REFUSAL_CODES, Problem
 from leader.tui.formatting import DEFAULT_ELECTION, cell, short_duration
@@ -31,12 +33,15 @@ STATE_STYLES = {
     "missed": "bold red",
     "skipped": "yellow",
     "disabled": "yellow",
+    "cancelled": "yellow",
 }
 SKIPPED_STATES = ("skipped", "disabled")
-RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·"}
+RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·", "cancelled": "·"}
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
 DIFFERENCE_MARK = "*"
+MAX_STATE_CHARS = 28
+"""A longer "waiting for JOB" is shortened in tables."""
 LONG_RUN_MS = 5 * SECOND_MS
 """A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
 
@@ -45,14 +50,17 @@ class JobGroup(IntEnum):
     """The groups into which jobs are sorted, the most urgent first."""
 
     FAILING = 0
-    RUNNING = 1
-    RECOVERED = 2
+    SLOW = 1
+    RUNNING = 2
+    WAITING = 3
+    """Its active runs all wait for a parent or a lock."""
+    RECOVERED = 4
     """The job has succeeded since, but a run was missed or interrupted in the last hour."""
-    DISABLED = 3
-    OK = 4
-    NO_RESULT = 5
+    DISABLED = 5
+    OK = 6
+    NO_RESULT = 7
     """The job has never run, or its guard records no runs."""
-    REMOVED = 6
+    REMOVED = 8
 
 
 class JobStatusPresenter(NamedTuple):
@@ -66,6 +74,7 @@ class JobStatusPresenter(NamedTuple):
     forecast: LateRunForecast | None = None
     """Whether the job's missed run will start late."""
     difference: CommandDifference | None = None
+    waits: JobWaits | None = None
     label: JobLabel | None = None
     """For a job with a generated name, its shortened command or else its location."""
 
@@ -80,9 +89,30 @@ class JobStatusPresenter(NamedTuple):
         return self.problem is not None and self.problem.kind == ProblemKind.USER_REFUSED
 
     @property
-    def is_waiting(self) -> bool:
-        """Whether the job's latest run was missed, and may still start late."""
+    def awaits_late_start(self) -> bool:
+        """Whether the job's latest run was missed or interrupted, and may still start late."""
         return self.forecast is not None and self.forecast.outcome != LateRunOutcome.STAYS_MISSED
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the job's latest run was interrupted, so that a forecast is about its rerun."""
+        return self.status.recent[:1] == ("interrupted",)
+
+    @property
+    def waiting_for(self) -> Mapping[str, str]:
+        """What each waiting run waits for, by its ID."""
+        return self.waits.waiting_for if self.waits else {}
+
+    @property
+    def recent_states(self) -> tuple[str, ...]:
+        """The states of the recent runs as people see them, newest first."""
+        if self.waits is None:
+            return self.status.recent
+        # The annotations come from another request, so a new run may have shifted the indexes.
+        return tuple(
+            "cancelled" if state == "stopped" and index in self.waits.cancelled else state
+            for index, state in enumerate(self.status.recent)
+        )
 
     def name(self) -> StyledText:
         """Return the job's name, with a mark if its command differs between nodes."""
@@ -145,9 +175,11 @@ class JobStatusPresenter(NamedTuple):
         job = self.status
         has_failed = job.failure and not job.removed  # below `LEADER_ALERT_AFTER`, that is no problem
         if has_failed or (self.problem and self.problem.kind != ProblemKind.LOST_RUNS):
-            return JobGroup.FAILING
+            is_only_slow = not has_failed and self.problem and self.problem.kind == ProblemKind.SLOW
+            return JobGroup.SLOW if is_only_slow else JobGroup.FAILING
         if any(self.elapsed_ms(run) >= min_running_ms for run in job.running):
-            return JobGroup.RUNNING
+            is_waiting = all(run.id in self.waiting_for for run in job.running)
+            return JobGroup.WAITING if is_waiting else JobGroup.RUNNING
         if self.problem:
             return JobGroup.RECOVERED
         if job.removed:
@@ -169,6 +201,8 @@ class JobStatusPresenter(NamedTuple):
         run = self.displayed_run
         if run is None:
             return StyledText("unknown" if self.is_untracked else "never run", "dim")
+        if describe_state(run, self.waiting_for) != run.state:
+            return state_cell(run, self.waiting_for)
         cleared_ms = self.status.cleared_ms
         # A manual run that Ctrl-C has ended is no failure either, although nobody has cleared it.
         is_cleared = cleared_ms and not (run.manual and run.started_ms > cleared_ms)
@@ -186,13 +220,15 @@ class JobStatusPresenter(NamedTuple):
             return StyledText(self.problem.properties.job_state, "bold red")
         if self.problem and self.problem.kind == ProblemKind.STUCK:
             return StyledText("stuck", "bold red")
-        if self.is_waiting:
+        if self.problem and self.problem.kind == ProblemKind.SLOW:
+            return StyledText("slow", "bold yellow")
+        if self.awaits_late_start:
             return StyledText("waiting", "bold yellow")
         return StyledText("removed", "dim") if self.status.removed and not self.status.running else None
 
     def recent(self) -> StyledText:
         """Return one symbol per recent run, newest last."""
-        marks = list(map(run_mark, reversed(self.status.recent)))
+        marks = list(map(run_mark, reversed(self.recent_states)))
         text = "".join([mark.text for mark in marks]) or EMPTY_VALUE
         return StyledText(text, char_styles=tuple([mark.style for mark in marks]))
 
@@ -270,6 +306,22 @@ class JobStatusPresenter(NamedTuple):
         left = "" if until is None else f" for another {short_duration(max(0, until - self.now_ms))}"
         reason = f": {disable.reason}" if disable.reason else ""
         return f"disabled by {disable.user} on {disable.node}{left}{reason}"
+
+
+def describe_state(run: JobRunSummary, waiting_for: Mapping[str, str]) -> str:
+    """Return a run's state for people. The stored states have no names for a wait or its cancellation."""
+    if run.state == "running" and run.id in waiting_for:
+        return f"waiting for {waiting_for[run.id]}"
+    return "cancelled" if run.state == "stopped" and run.code == CANCELLED_WAIT_CODE else run.state
+
+
+def state_cell(run: JobRunSummary, waiting_for: Mapping[str, str]) -> StyledText:
+    """Return a run's state for a table. Scripts get the stored state."""
+    text = describe_state(run, waiting_for)
+    if text == run.state:
+        return cell(text, STATE_STYLES.get(text, ""))
+    text = text if len(text) <= MAX_STATE_CHARS else f"{text[: MAX_STATE_CHARS - 1]}…"
+    return cell(text, "yellow")._replace(piped_text=run.state)
 
 
 def run_mark(state: str) -> StyledText:
@@ -354,6 +406,7 @@ def summarize_jobs(
 
     forecasts = {(each.job, each.election): each for each in annotations.forecasts}
     differences = {(each.job, each.election): each for each in annotations.command_differences}
+    waits = {(each.job, each.election): each for each in annotations.waits}
     jobs = [
         JobStatusPresenter(
             job,
@@ -362,6 +415,7 @@ def summarize_jobs(
             leaders.get(job.election, ""),
             forecasts.get((job.job, job.election)),
             differences.get((job.job, job.election)),
+            waits.get((job.job, job.election)),
         )
         for job in report.jobs
         if with_hidden or not job.is_hidden

@@ -15,11 +15,11 @@ from leader.problems.model import Problem, list_names
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
-    STATE_STYLES,
     JobStatusPresenter,
     has_refused_user,
     labelled_name,
     name_column,
+    state_cell,
 )
 from leader.tui.local_time import local_time, time_cell
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
@@ -126,7 +126,7 @@ def unlisted_problem(job: JobStatusPresenter) -> str:
     is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.INTERRUPTED)
     # While a later run is active, the row shows that run instead of the failure.
     is_rerunning = run is not None and run.state == "running"
-    if is_failure and not is_rerunning:
+    if is_failure and not (is_rerunning or job.forecast):
         return ""
     return f"{problem.message}; {problem.forecast}" if problem.forecast else problem.message
 
@@ -157,11 +157,16 @@ def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[Outp
 
 
 def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
-    """Describe a job's problem, the forecast for its missed run, its next run and its last success."""
+    """Describe a job's problem, waits, forecast for a missed run, next run and last success."""
     parts = []
     if job.problem:
         parts.append(cell(job.problem.message, "bold red"))
-    if job.forecast:
+    parts += (
+        cell(f"run of {local_time(run.started_ms)}: waiting for {job.waiting_for[run.id]}", "bold yellow")
+        for run in job.status.running
+        if run.id in job.waiting_for
+    )
+    if job.forecast and not job.is_interrupted:  # the message of an interrupted run has its forecast
         due = local_time(job.forecast.tick_ms)
         parts.append(cell(f"missed run of {due}: {job.forecast.describe()}", "bold yellow"))
     if job.difference:
@@ -234,9 +239,12 @@ def piped_run_table(jobs: Sequence[JobStatusPresenter], notes: JobRunNotes) -> T
     runs = run_table(*jobs, notes=notes)
     forecasts = []
     for job in jobs:
-        miss = next((run for run in job.status.runs if run.state == "missed"), None)
-        text = job.forecast.describe() if job.forecast else ""
-        forecasts += [cell(text if run is miss else "") for run in job.status.runs]
+        waiting = (run.id for run in job.status.running if run.id in job.waiting_for)
+        waits = {run_id: f"it is waiting for {job.waiting_for[run_id]}" for run_id in waiting}
+        lost_state = "interrupted" if job.is_interrupted else "missed"
+        lost = next((run for run in job.status.runs if run.state == lost_state), None)
+        text = job.forecast.describe(is_rerun=job.is_interrupted) if job.forecast else ""
+        forecasts += [cell(text if run is lost else waits.get(run.id, "")) for run in job.status.runs]
     table = TableData(*runs.columns, TableColumn("FORECAST"))
     for row, forecast in zip(runs.rows, forecasts, strict=True):
         table.add_row(*row, forecast)
@@ -245,7 +253,7 @@ def piped_run_table(jobs: Sequence[JobStatusPresenter], notes: JobRunNotes) -> T
 
 def _run_cells(job: JobStatusPresenter, run: JobRunSummary) -> tuple[StyledText, ...]:
     return (
-        cell(run.state, STATE_STYLES.get(run.state, "")),
+        state_cell(run, job.waiting_for),
         cell(run.node),
         StyledText(job.age(run)),
         job.duration(run),

@@ -4,7 +4,7 @@ import sys
 from contextlib import suppress
 from dataclasses import asdict, replace
 
-from leader.api.job_control import UnknownJobError, fetch_job_status, fetch_runs
+from leader.api.job_control import UnknownJobError, fetch_annotations, fetch_job_status, fetch_runs
 from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
 from leader.base.durations import SECOND_MS
 from leader.cli.job_log.period import parse_period
@@ -77,12 +77,19 @@ def show_runs(
     if not listing.runs:
         print_note(_untracked_job_note(agent, job) or "; ".join(["no logged run matches", *notes]))
         return
-    show(logged_run_table(listing, _fetch_labels(agent, listing) if sys.stdout.isatty() and not job else {}))
+    labels = _fetch_labels(agent, listing) if sys.stdout.isatty() and not job else {}
+    show(logged_run_table(listing, labels, _fetch_waits(agent, job, listing) if sys.stdout.isatty() else {}))
     sys.stdout.flush()
     for note in notes:
         print_note(note)
     if listing.next_cursor:
         print_note("older runs are not shown: raise --limit, or use --limit 0 for all")
+
+
+def _fetch_waits(agent: AgentClientBase, job: str, listing: RunListing) -> dict[str, str]:
+    """Return what each waiting run waits for, by its ID."""
+    waits = fetch_annotations(agent, job).waits if any(run.state == "running" for run in listing.runs) else ()
+    return {run_id: awaited for each in waits for run_id, awaited in each.waiting_for.items()}
 
 
 def _fetch_labels(agent: AgentClientBase, listing: RunListing) -> JobLabels:

@@ -21,7 +21,7 @@ from leader.model.job_status import (
 )
 from leader.model.run_log import ListedRun, RunListing
 from leader.tui.formatting import cell
-from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
+from leader.tui.job_list import STATE_STYLES, JobStatusPresenter, describe_state
 from leader.tui.jobs import BLANK, CrontabCommands, job_details
 from leader.tui.local_time import local_time, with_local_times
 from leader.tui.logged_runs import LOGGED_RUN_COLUMNS, describe_run, job_listing_note, run_row, runs_of_job
@@ -104,7 +104,9 @@ class JobDialog(LiveDialog):
         self._show("#notes", [cell(self._listing_note, "dim")] * bool(self._listing_note) + self._failure[:1])
         self._show("#failure", self._failure[1:])
         if job and self._runs:
-            rows = LazyRows(self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms)))
+            rows = LazyRows(
+                self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms, job.waiting_for))
+            )
             run = job.displayed_run
             self._table.show(LOGGED_RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
 
@@ -180,7 +182,7 @@ class JobDialog(LiveDialog):
         if job != self._status:
             self._status, self._commands = job, self._agent.read_commands(report)
         self._notes = decode_job_document(JobRunNotes, await self._agent.run_notes(job.job))
-        failures = [run.id for run in job.runs if run.state in ("failed", "stopped")]
+        failures = [run.id for run in job.runs if describe_state(run, {}) in ("failed", "stopped")]
         if self._failure_version != (job.has_output, failures):
             self._failure = await self._fetch_failure(job) if job.has_output or failures else []
             self._failure_version = job.has_output, failures

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from leader.base.snapshot import JobView, LeadershipHistoryView
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 StreamEvent = Mapping[str, Any]
 MAX_LEADERSHIPS = 100
@@ -31,7 +32,8 @@ def job_events(jobs: Iterable[JobView]) -> Iterator[StreamEvent]:
         was_ok = True
         for run in reversed(job.runs):
             is_ok = run.state == "done"
-            if run.state != "running" and is_ok is not was_ok:
+            is_cancelled = run.state == "stopped" and run.code == CANCELLED_WAIT_CODE
+            if run.state != "running" and not is_cancelled and is_ok is not was_ok:
                 code = f", exit {run.code}" if run.code else ""
                 reason = f"job {job.job} {'recovered' if is_ok else run.state} on {run.node}{code}"
                 name, was_ok = JOB_RECOVERED_EVENT if is_ok else JOB_FAILING_EVENT, is_ok

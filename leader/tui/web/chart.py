@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from leader.base.sanitize import printable
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobRunSummary
-from leader.tui.job_list import SKIPPED_STATES, JobStatusPresenter, run_mark
+from leader.tui.job_list import SKIPPED_STATES, JobStatusPresenter, describe_state, run_mark
 from leader.tui.local_time import local_time
 from leader.tui.web.markup import Html, element, join, legend
 
@@ -55,8 +55,9 @@ def duration_chart(job: JobStatusPresenter, attempts: Mapping[str, int]) -> Html
 
 def _labels(run: JobRunSummary, attempts: int) -> Iterator[str]:
     """Yield the lines below a run's bar. They are symbols, because ten words do not fit a phone's width."""
-    yield run_mark(run.state).text
-    if run.state == "stopped":
+    state = describe_state(run, {})
+    yield run_mark(state).text
+    if state == "stopped":
         yield "S"
     if attempts > 1:
         yield f"x{attempts}"
@@ -69,7 +70,9 @@ def _labels(run: JobRunSummary, attempts: int) -> Iterator[str]:
 def _bar(job: JobStatusPresenter, run: JobRunSummary, index: int, longest_ms: int, labels: list[str]) -> Html:
     """Draw one run with its duration above and its labels below. A run without a duration has no bar."""
     middle = (index + 0.5) * SLOT_PERCENT
-    parts = [element("title", printable(f"{local_time(run.started_ms)}: {run.state}"))]
+    parts = [
+        element("title", printable(f"{local_time(run.started_ms)}: {describe_state(run, job.waiting_for)}"))
+    ]
     if (duration_ms := job.duration_ms(run)) is not None:
         height = max(MIN_BAR_PX, round(MAX_BAR_PX * duration_ms / longest_ms))
         top, left = BASELINE_PX - height, middle - BAR_PERCENT / 2

@@ -35,6 +35,6 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
         yield element("div", *(element("section", chart) for chart in charts if chart), class_="charts")
         runs = runs_of_job(status, data.run_notes, data.runs.runs if data.runs else ())
         listing = RunListing(data.view.node, job.now_ms, tuple(runs))
-        yield table_section("Runs", logged_run_table(listing, {}), "runs")
+        yield table_section("Runs", logged_run_table(listing, {}, job.waiting_for), "runs")
         if not job.is_untracked:
             yield element("p", job_listing_note(status.job, data.runs), class_="dim")

@@ -33,7 +33,9 @@ MAX_HISTORY_ROWS = 20
 JOB_TITLES = ("Job", "Recent runs", "Result", "Last run", "Took", "Next run", "Schedule", "Line")
 GROUP_LABELS = {
     JobGroup.FAILING: StyledText("failing", "bold red"),
+    JobGroup.SLOW: StyledText("slow", "bold yellow"),
     JobGroup.RUNNING: StyledText("running", "green"),
+    JobGroup.WAITING: StyledText("waiting", "yellow"),
     JobGroup.RECOVERED: StyledText("recovered", "yellow"),
     JobGroup.DISABLED: StyledText("disabled", "yellow"),
     JobGroup.OK: StyledText("ok", "green"),
@@ -142,7 +144,7 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
     link = element(
         "a", printable(status.job), href=query.job_url(status.job), class_="bold" if job.problem else ""
     )
-    marks = element("span", *map(_run_mark, reversed(status.recent)), class_="marks")
+    marks = element("span", *map(_run_mark, reversed(job.recent_states)), class_="marks")
     return [
         join([link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
         marks if status.recent else cell(""),
