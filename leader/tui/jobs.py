@@ -11,7 +11,7 @@ from leader.cron.command_labels import shorten_command
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.problems.kinds import ProblemKind
-from leader.problems.model import Problem, list_names
+from leader.problems.model import Problem, list_names, names_are
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
@@ -105,11 +105,15 @@ def job_notes(
 
     `described` has the keys of the problems that the screen shows elsewhere.
     """
+    disabled_together: dict[str, list[str]] = {}
     for job in jobs:
         if job.problem and job.problem.key not in described and (message := unlisted_problem(job)):
             yield cell(message, "red")
-        if job.status.disabled:
+        if job.status.disabled and job.status.disabled.is_for_all_jobs:
+            disabled_together.setdefault(job.describe_disable(), []).append(job.status.job)
+        elif job.status.disabled:
             yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
+    yield from (cell(f"{names_are(names)} {text}", "yellow") for text, names in disabled_together.items())
     if any(job.difference for job in jobs):
         yield StyledText(f"{DIFFERENCE_MARK} {DIFFERENCE_NOTE}: see leader jobs NAME", "yellow")
     if any(job.is_untracked for job in jobs):

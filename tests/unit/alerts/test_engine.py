@@ -187,7 +187,7 @@ def test_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> None:
     machine = cluster.machines["a"]
     machine.is_cron_hung, node = True, machine.inventory
     if excuse == "disabled":
-        cluster.overrides["disables"] = {("night", "default"): JobDisableRecord(0, None, "", "root", "a")}
+        cluster.overrides["disable_of"] = lambda _key, _at_ms: JobDisableRecord(0, None, "", "root", "a")
     elif excuse == "unknown scan error":
         machine.inventory = replace(node, inventory=replace(node.inventory, scan_errors=(CrontabIssue("x"),)))
     elif excuse == "clock":

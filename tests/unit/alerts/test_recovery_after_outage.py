@@ -34,5 +34,5 @@ def test_recovery_does_not_wait_if_no_run_was_due():
 def test_recovery_is_sent_if_the_due_run_is_never_recorded_as_missed():
     """The job was disabled."""
     cluster = boot_with_unsent_recovery(30)
-    cluster.overrides["disables"] = {("night", "default"): JobDisableRecord(0, None, "", "root", "a")}
+    cluster.overrides["disable_of"] = lambda _key, _at_ms: JobDisableRecord(0, None, "", "root", "a")
     assert sent(cluster, MISS_DETECTION_MINUTES + 1) == ["recovered"]

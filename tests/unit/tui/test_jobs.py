@@ -7,7 +7,7 @@ import pytest
 
 from leader.cron.job_lines import read_commands
 from leader.model.annotations import AnnotationReport
-from leader.model.job_status import JobRunNotes, JobStatus, LateRunForecast
+from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord, JobRunNotes, JobStatus, LateRunForecast
 from leader.problems.model import Problem
 from leader.problems.verdict import Verdict
 from leader.tui.job_list import LONG_RUN_MS, JobStatusPresenter, summarize_jobs
@@ -292,3 +292,11 @@ def test_job_whose_user_is_no_longer_permitted_is_listed_as_refused(other_lines,
     (job,) = summarize_jobs(replace(JOBS, jobs=(status,)), [problem])
     row = piped_row(job)
     assert (job.result().text, row["STATE"], row["PROBLEM"], row["NEXT"]) == expected
+
+
+def test_jobs_that_were_disabled_together_share_one_note() -> None:
+    """There may be thousands of them."""
+    disable = JobDisableRecord(0, None, "migration", f"root{ALL_JOBS_MARK}", "web-1")
+    report = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=name, disabled=disable) for name in "abcde"))
+    (note,) = job_notes(summarize_jobs(report))
+    assert note.text == "a, b, c and 2 more are disabled by root (--all) on web-1: migration"
