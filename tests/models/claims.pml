@@ -5,6 +5,8 @@
  *    scheduled calls may both start it if a server loses its data while they wait.
  * 2. A call that begins during an outage stores no claim until a server returns, so it cannot block the run.
  *    In an outage, only a minority of the servers shows the holder.
+ * 3. With reruns, property 1 holds unless both a scheduled start and a late call have LEADER_RERUN. Then that
+ *    call may start the run again, but no start ever follows a late one.
  *
  * Time has two phases. During the wait of the scheduled calls, any node may claim at any server, which
  * covers all elections and delays. After it, the leader may make late calls, and at most one node leads
@@ -28,6 +30,11 @@
 #define OUTAGES 1
 #endif
 
+/* With RERUNS=1, any call may have LEADER_RERUN, and any start may be recorded as interrupted. */
+#ifndef RERUNS
+#define RERUNS 0
+#endif
+
 /* Rules. Without any one of them, a property is violated. */
 mtype = {
   confirm_before_claim,       /* `ScheduledRunClaimer._build_request` */
@@ -47,7 +54,14 @@ mtype = {
   no_report_while_claiming,   /* `StartRecord.report` */
   save_before_start,          /* `JobCoordinator.save_start`, `StartRecord.with_jobs` */
   check_in_term_of_claim,     /* `ScheduledRunClaimer.step` */
-  late_win_needs_leadership   /* `ScheduledRunClaimer._decide` */
+  late_win_needs_leadership,  /* `ScheduledRunClaimer._decide` */
+  rerun_needs_run_consent,    /* `JobHistoryStore.repeatable_run` */
+  rerun_needs_guard_consent,  /* `JobClaimRequest.repeats` */
+  rerun_needs_scheduled_run,  /* `JobHistoryStore.repeatable_run` */
+  rerun_conflicts_with_rerun, /* `ScheduledRunClaimer._forbids_late_call` */
+  rerun_is_saved_as_rerun,    /* `JobCoordinator.save_start`, `rerun_start_ms` */
+  rerun_check_needs_history,  /* `CatchUpService._doubt`: otherwise a reported first start leaves its node in doubt */
+  rerun_check_is_for_reruns   /* `_reject_outright`: the history vetoes any other late call after that check */
 };
 
 /* Goals. Each one is reachable. */
@@ -57,6 +71,8 @@ mtype = {
   late_start_after_failover,    /* the former leader had a grant for its own late call */
   late_start_after_total_loss,  /* all servers lost their data during the wait */
   late_start_after_outage,      /* a scheduled call began in an outage, and one server confirmed its holder */
+  rerun_start,
+  rerun_after_total_loss,       /* all servers lost their data during the wait, and none has the first start */
   documented_second_start       /* the exception to property 1 */
 };
 
@@ -66,13 +82,16 @@ mtype = {
 
 /* Sets of nodes are bit masks. */
 #define NODE_BIT(n) (1 << (n))
-#define ALL_NODES (NODE_BIT(NODES) - 1)
 #define HAS(set, n) ((set) >> (n) & 1)
 
 /* A server vouches for a node if it cannot have lost that node's start. That is so if its data epoch began
- * before the run was due, or if the node has reported in this epoch that it has not started the run. */
+ * before the run was due, or if the node has reported in this epoch that it has not started the run.
+ * A rerun only needs to know that the node has made no rerun. So these sets have a second bit for each node. */
+#define FOR_RERUN(n) ((n) + NODES)
+#define ALL_NODES (NODE_BIT(NODES + RERUNS * NODES) - 1)
 typedef Server {
   byte claim = NOBODY;           /* the node whose claim it stores, or STARTED */
+  bit has_repeatable_start;      /* instead of STARTED, since a rerun's claim is stored beside it */
   byte vouches_for = ALL_NODES;
   bit shows_holder = true;       /* it is reachable, and has the lease record */
 
@@ -97,13 +116,19 @@ typedef Server {
 Server servers[SERVERS];
 byte stage[NODES];
 bit is_late_call[NODES];
+bit has_consent[NODES];       /* `JobClaimRequest.has_rerun`, for a late call that has a run to repeat */
+bit is_rerun_call[NODES];     /* `JobClaimRequest.repeats` */
 bit is_start_saved[NODES];    /* `StartRecordFile` */
+bit is_rerun_saved[NODES];
 bit has_passed_check[NODES];  /* `JobClaimRequest.checked_term` */
 byte leader = NOBODY;
 bit is_wait_over;
+bit is_any_start_repeatable;
+bit sees_repeatable_run;      /* in the leader's history */
 
 /* The past, for the properties and the goals. */
 bit has_started, has_started_late, was_data_lost_in_wait, has_deposed_claimant, was_confirmed_in_outage;
+bit has_scheduled_start_with_consent;
 byte called_in_outage;  /* the nodes whose call began in an outage, if no server has returned since */
 
 /* Temporary values, which are 0 between steps. */
@@ -112,7 +137,10 @@ byte i, j, node;
 /* The number of servers whose set "field" has node n. For a single bit, n is 0. */
 #define COUNT(field, n) (HAS(servers[0].field, n) + HAS(servers[1].field, n) + HAS(servers[2].field, n))
 #define MAY_WAIT (!is_wait_over || !RULE(wait_ends_before_late_run))
-#define IS_FREE(n, s) (servers[s].claim == NOBODY || servers[s].claim == n)
+/* Here a rerun passes over all repeatable starts. The code passes over only one of them. */
+#define IS_FREE(n, s, is_rerun) \
+  ((is_rerun || !servers[s].has_repeatable_start) && \
+   (servers[s].claim == NOBODY || servers[s].claim == n || (is_rerun && !RULE(rerun_conflicts_with_rerun))))
 
 /* Calls and claims. */
 
@@ -122,6 +150,21 @@ inline begin_call(n, is_late) {
   stage[n] = (OUTAGES && RULE(confirm_before_claim) -> CONFIRMING : CLAIMING);
   is_late_call[n] = is_late;
   IF(COUNT(shows_holder, 0) < QUORUM, called_in_outage = called_in_outage | NODE_BIT(n))
+}
+
+/* The check before a late claim does not look at the guard. So if the history has a repeatable run, a guard
+ * without LEADER_RERUN passes the weaker check too, and after a data loss only the history's veto stops it. */
+#define REPEATS(consents) (sees_repeatable_run && (consents || !RULE(rerun_needs_guard_consent)))
+#define MAY_CALL_LATE(n, consents) \
+  (stage[n] == IDLE && leader == n && has_passed_check[n] && \
+   (!sees_repeatable_run || REPEATS(consents) || !RULE(rerun_check_is_for_reruns)))
+
+/* Begin a late call, with or without LEADER_RERUN: `JobCoordinator.claim`. */
+inline begin_late_call(n, consents) {
+  begin_call(n, true);
+  has_consent[n] = consents && sees_repeatable_run;
+  is_rerun_call[n] = REPEATS(consents);
+  IF(has_consent[n], printf("the call of node %d asks for a rerun\n", n))
 }
 
 inline discard_votes(n) {
@@ -148,7 +191,7 @@ inline confirm(n, s) {
   (stage[n] == CLAIMING && \
    (!is_wait_over || leader == n || (!RULE(late_win_needs_leadership) && COUNT(granted_to, n) > 0)))
 #define ACCEPTS(n, s) \
-  (IS_FREE(n, s) || !RULE(server_grants_one_claim) || (!RULE(old_start_conflicts) && is_late_call[n]))
+  (IS_FREE(n, s, is_rerun_call[n]) || !RULE(server_grants_one_claim) || (!RULE(old_start_conflicts) && is_late_call[n]))
 
 /* Store a claim and count the grant: `claim` in jobs.lua, `JobClaimVoteTally.on_reply`. A majority wins:
  * `ScheduledRunClaimer._decide`. The job may start much later, even after the leadership has ended. */
@@ -165,7 +208,7 @@ inline grant(n, s) {
 inline end_call(n) {
   printf("the call of node %d ends\n", n);
   stage[n] = IDLE;
-  is_late_call[n] = false;
+  is_late_call[n] = false; has_consent[n] = false; is_rerun_call[n] = false;
   called_in_outage = called_in_outage & ~NODE_BIT(n);
   discard_votes(n)
 }
@@ -176,21 +219,36 @@ inline forget_reads() {
   }
 }
 
+#define IS_DOCUMENTED_EXCEPTION(n) (!is_late_call[n] && was_data_lost_in_wait)
+#define IS_REQUESTED_RERUN(n) (has_consent[n] && has_scheduled_start_with_consent)
+#define IS_REPEATABLE(n, consents) \
+  ((consents || !RULE(rerun_needs_run_consent)) && (!is_late_call[n] || !RULE(rerun_needs_scheduled_run)))
+
 /* Sync the start to disk and answer the guard: `StartRecordFile.save_start`, `JobCoordinator._start_run`.
- * A crash in between could only prevent later starts, so this is one step. */
-inline start(n) {
-  printf("node %d starts the run\n", n);
-  assert(!has_started || (!is_late_call[n] && !has_started_late && was_data_lost_in_wait));
+ * A crash in between could only prevent later starts, so this is one step.
+ * A run with LEADER_RERUN then records its consent: `RunTicketStore.open`. */
+inline start(n, consents) {
+  printf("node %d starts the run (allows a rerun: %d)\n", n, consents);
+  assert(!has_started || (!has_started_late && (IS_DOCUMENTED_EXCEPTION(n) || IS_REQUESTED_RERUN(n))));
   REACH(scheduled_start, !is_late_call[n]);
   REACH(late_start, is_late_call[n]);
   REACH(late_start_after_failover, is_late_call[n] && has_deposed_claimant && n == 1);
   REACH(late_start_after_total_loss, is_late_call[n] && COUNT(was_lost_in_wait, 0) == SERVERS);
   REACH(late_start_after_outage, is_late_call[n] && was_confirmed_in_outage);
-  REACH(documented_second_start, has_started);
+  REACH(rerun_start, has_started && is_late_call[n]);
+  REACH(rerun_after_total_loss,
+        has_started && is_late_call[n] && COUNT(was_lost_in_wait, 0) == SERVERS && !COUNT(has_repeatable_start, 0));
+  REACH(documented_second_start, has_started && !is_late_call[n]);
   is_start_saved[n] = RULE(save_before_start);
+  is_rerun_saved[n] = is_rerun_saved[n] || (is_rerun_call[n] && RULE(rerun_is_saved_as_rerun));
+  is_any_start_repeatable = is_any_start_repeatable || IS_REPEATABLE(n, consents);
+  has_scheduled_start_with_consent = has_scheduled_start_with_consent || (consents && !is_late_call[n]);
   has_started = true;
   has_started_late = has_started_late || is_late_call[n];
-  for (i : 0 .. SERVERS - 1) { IF(servers[i].claim == n, servers[i].claim = STARTED) }
+  for (i : 0 .. SERVERS - 1) {
+    IF(servers[i].claim == n && IS_REPEATABLE(n, consents), servers[i].claim = NOBODY; servers[i].has_repeatable_start = true);
+    IF(servers[i].claim == n, servers[i].claim = STARTED)
+  }
   /* The cache forbids another claim until the agent restarts, and a restart also ends its checks. */
   IF(RULE(own_start_forbids_claim) && leader == n, has_passed_check[n] = false; forget_reads());
   end_call(n)
@@ -198,10 +256,18 @@ inline start(n) {
 
 /* The check before a late claim. */
 
-#define MAY_READ_RUNS(s) \
-  (!servers[s].are_runs_read && (IS_FREE(leader, s) || !RULE(read_start_forbids_claim) || !RULE(old_start_conflicts)))
+/* Find the start in the history, as interrupted: `JobHistoryStore.repeatable_run`. The history may lack all
+ * later starts. It keeps this one during a check and its claim, but the next leader's may lack it too. */
+inline see_repeatable_run() {
+  printf("node %d sees an interrupted run that may be repeated\n", leader);
+  sees_repeatable_run = true
+}
 
-/* Read a server's runs, and find no start: `JobRunTracker.refresh`. */
+#define MAY_READ_RUNS(s) \
+  (!servers[s].are_runs_read && \
+   (IS_FREE(leader, s, sees_repeatable_run) || !RULE(read_start_forbids_claim) || !RULE(old_start_conflicts)))
+
+/* Read a server's runs, and find no conflicting start: `JobRunTracker.refresh`. */
 inline read_stored_runs(s) {
   printf("node %d reads the runs of server %d\n", leader, s);
   servers[s].are_runs_read = true
@@ -217,7 +283,8 @@ inline read_epoch(s) {
   servers[s].epoch_vouches_for = servers[s].vouches_for
 }
 
-#define VOUCHES(s, n) ((servers[s].are_runs_read || !RULE(read_runs)) && HAS(servers[s].epoch_vouches_for, n))
+#define NEEDED_BIT(n) (sees_repeatable_run || !RULE(rerun_check_needs_history) -> FOR_RERUN(n) : n)
+#define VOUCHES(s, n) ((servers[s].are_runs_read || !RULE(read_runs)) && HAS(servers[s].epoch_vouches_for, NEEDED_BIT(n)))
 #define IS_CLEARED(n) \
   (n >= NODES || (!RULE(ask_every_candidate) && n != leader) || \
    VOUCHES(0, n) + VOUCHES(1, n) + VOUCHES(2, n) >= (RULE(need_majority_of_epochs) -> QUORUM : 1))
@@ -231,16 +298,18 @@ inline pass_check() {
   forget_reads()
 }
 
-/* Report "not started" for all epochs so far: `CatchUpService._publish_report`, `StartRecord.report`.
+#define REPORTED_BITS(n) \
+  ((!is_start_saved[n] || !RULE(report_shows_start)) << n | (RERUNS && !is_rerun_saved[n]) << FOR_RERUN(n))
+
+/* Report "not started" or "no rerun" for all epochs so far: `CatchUpService._publish_report`, `StartRecord.report`.
  * A missing report can only prevent a start. So each node reports whenever it may, after every step. */
 inline report() {
   for (node : 0 .. NODES - 1) {
     if
-    :: (!is_start_saved[node] || !RULE(report_shows_start)) &&
-       (stage[node] == IDLE || !RULE(no_report_while_claiming)) ->
+    :: stage[node] == IDLE || !RULE(no_report_while_claiming) ->
        for (i : 0 .. SERVERS - 1) {
-         servers[i].vouches_for = servers[i].vouches_for | NODE_BIT(node);
-         IF(servers[i].is_epoch_read, servers[i].epoch_vouches_for = servers[i].epoch_vouches_for | NODE_BIT(node))
+         servers[i].vouches_for = servers[i].vouches_for | REPORTED_BITS(node);
+         IF(servers[i].is_epoch_read, servers[i].epoch_vouches_for = servers[i].epoch_vouches_for | REPORTED_BITS(node))
        }
        skip
     :: else
@@ -262,6 +331,7 @@ inline elect(n) {
   fi;
   printf("node %d leads in a new term\n", n);
   IF(IS_UNDECIDED(n) && is_late_call[n], end_call(n));
+  sees_repeatable_run = false;
   leader = n
 }
 
@@ -269,9 +339,11 @@ inline elect(n) {
 inline lose_data(s) {
   printf("server %d loses its data\n", s);
   servers[s].claim = NOBODY;
+  servers[s].has_repeatable_start = false;
   IF(RULE(loss_voids_evidence), servers[s].vouches_for = 0);
   was_data_lost_in_wait = was_data_lost_in_wait || MAY_WAIT;
-  REMEMBER(late_start_after_total_loss, servers[s].was_lost_in_wait = !is_wait_over)
+  REMEMBER(late_start_after_total_loss, servers[s].was_lost_in_wait = !is_wait_over);
+  REMEMBER(rerun_after_total_loss, servers[s].was_lost_in_wait = !is_wait_over)
 }
 
 /* Become unreachable or lose the lease record, while the leader's deadline has not passed: `validity_ns`. */
@@ -296,8 +368,8 @@ inline end_wait() {
 
 /* A reduction: the servers are interchangeable, so their order does not matter. */
 #define SERVER_KEY(s) \
-  (servers[s].shows_holder << 17 | servers[s].confirmed_to << 14 | \
-   servers[s].claim << 11 | servers[s].vouches_for << 8 | servers[s].granted_to << 5 | \
+  (servers[s].has_repeatable_start << 24 | servers[s].shows_holder << 23 | servers[s].confirmed_to << 20 | \
+   servers[s].claim << 17 | servers[s].vouches_for << 11 | servers[s].granted_to << 8 | \
    servers[s].epoch_vouches_for << 2 | servers[s].are_runs_read << 1 | servers[s].is_epoch_read)
 #define SWAP_FIELD(field) SWAP(servers[i].field, servers[i + 1].field)
 inline sort_servers() {
@@ -306,7 +378,7 @@ inline sort_servers() {
   :: i < SERVERS - 1 && SERVER_KEY(i) > SERVER_KEY(i + 1) ->
      SWAP_FIELD(claim); SWAP_FIELD(vouches_for); SWAP_FIELD(granted_to); SWAP_FIELD(are_runs_read);
      SWAP_FIELD(is_epoch_read); SWAP_FIELD(epoch_vouches_for); SWAP_FIELD(was_lost_in_wait);
-     SWAP_FIELD(shows_holder); SWAP_FIELD(confirmed_to);
+     SWAP_FIELD(shows_holder); SWAP_FIELD(confirmed_to); SWAP_FIELD(has_repeatable_start);
      i = 0
   :: i < SERVERS - 1 && SERVER_KEY(i) <= SERVER_KEY(i + 1) -> i++
   :: else -> break
@@ -329,14 +401,18 @@ inline finish_step() {
 active [NODES] proctype nodes() {
   do
   :: STEP(stage[NODE] == IDLE && MAY_WAIT -> begin_call(NODE, false))
-  :: STEP(stage[NODE] == IDLE && leader == NODE && has_passed_check[NODE] -> begin_call(NODE, true))
+  :: STEP(MAY_CALL_LATE(NODE, false) -> begin_late_call(NODE, false))
+#if RERUNS
+  :: STEP(MAY_CALL_LATE(NODE, true) -> begin_late_call(NODE, true))
+  :: STEP(stage[NODE] == WON -> start(NODE, true))
+#endif
   :: STEP(MAY_CONFIRM(NODE, 0) -> confirm(NODE, 0))
   :: STEP(MAY_CONFIRM(NODE, 1) -> confirm(NODE, 1))
   :: STEP(MAY_CONFIRM(NODE, 2) -> confirm(NODE, 2))
   :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 0) -> grant(NODE, 0))
   :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 1) -> grant(NODE, 1))
   :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 2) -> grant(NODE, 2))
-  :: STEP(stage[NODE] == WON -> start(NODE))
+  :: STEP(stage[NODE] == WON -> start(NODE, false))
   :: STEP(stage[NODE] != IDLE -> end_call(NODE))  /* a refusal, a timeout, a lost answer or a crash */
   :: STEP(is_wait_over -> elect(NODE))
   od
@@ -357,6 +433,7 @@ active [SERVERS] proctype server() {
 active proctype cluster() {
   do
   :: STEP(!is_wait_over -> end_wait())
+  :: STEP(leader != NOBODY && is_any_start_repeatable && !sees_repeatable_run -> see_repeatable_run())
   :: STEP(IS_CHECKING && IS_NO_NODE_IN_DOUBT -> pass_check())
   od
 }

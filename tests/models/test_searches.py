@@ -15,6 +15,7 @@ FINE_TIME = {"SERVERS": 1, "MAX_DELAYED": 0, "STEPS_PER_LEASE": 10}
 # So does each search of the claims.
 THREE_NODES = {"NODES": 3, "OUTAGES": 0}
 OUTAGES = {"NODES": 2, "OUTAGES": 1}
+RERUNS = {"NODES": 2, "OUTAGES": 0, "RERUNS": 1}
 
 # A violation or a goal is found sooner within smaller bounds. Each of these lies within one of the above.
 SMALL_BOUNDS = {"lease": DELAYS | {"MAX_DELAYED": 0}, "claims": THREE_NODES | {"NODES": 2}}
@@ -36,6 +37,12 @@ SPECIAL_BOUNDS = {
     "confirm_before_claim": OUTAGES,
     "confirm_needs_majority": OUTAGES,
     "late_start_after_outage": OUTAGES,
+    **{
+        name: RERUNS
+        for kind in ("Rules", "Goals")
+        for name in declared_names("claims", kind)
+        if name.startswith("rerun_")
+    },
 }
 
 
@@ -55,10 +62,11 @@ def cases(kind: str) -> list[tuple[str, str]]:
         pytest.param("lease", FINE_TIME, id="lease-fine-time"),
         pytest.param("claims", THREE_NODES, id="claims-three-nodes"),
         pytest.param("claims", OUTAGES, id="claims-outages"),
+        pytest.param("claims", RERUNS, id="claims-reruns"),
     ],
 )
 def test_property_holds_in_all_reachable_states(model: str, bounds: Defines, figures) -> None:
-    """At most one agent leads, a late run is never a second start, and an outage stores no claim."""
+    """At most one agent leads, only a requested rerun starts twice, and an outage stores no claim."""
     result = search(model, bounds)
     assert result.verdict is Verdict.HOLDS, shortest_trace(model, bounds)
     figures(f"{model} {bounds}: {result.states:,} states")
