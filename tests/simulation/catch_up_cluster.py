@@ -1,7 +1,7 @@
 """A simulated cluster with one daily job that may be caught up, and the checker of its starts.
 
-The checker has no exception: a late start is never a second start. The simulated launchers keep no stamps,
-and any node records a miss without confirming it, so only the agents' rules prevent one.
+A late start is never a second start, unless both calls have `LEADER_RERUN`. The simulated launchers keep no
+stamps, and any node records a miss without confirming it, so only the agents' rules prevent one.
 """
 
 from collections.abc import Callable, Iterable
@@ -50,6 +50,8 @@ class CatchUpCluster(OnceCallObserver):
         self.late_start_ban = ""
         """The reason why no late start is allowed, if any."""
         self.has_launchers = True
+        self.has_rerun = False
+        """Whether the following calls have `LEADER_RERUN`."""
         self.after_start: Callable[[OnceCall], None] = lambda _call: None
         for server in world.servers.values():
             server.on_ticks = world.agent_type.epochs.on_ticks
@@ -75,7 +77,8 @@ class CatchUpCluster(OnceCallObserver):
         self._send(node, tick_ms, job, self.time.unique(f"{prefix}{node.place}"))
 
     def _send(self, node: Node, tick_ms: int, job: str, nonce: str) -> None:
-        call = OnceCall(node, replace(CALL_OPTIONS, period_ms=tick_ms), 1, self, JOB_DURATION_NS, nonce)
+        options = replace(CALL_OPTIONS, period_ms=tick_ms, rerun_ms=LINE.catch_up_ms if self.has_rerun else 0)
+        call = OnceCall(node, options, 1, self, JOB_DURATION_NS, nonce)
         call.job = job
         self.time.tell(f"{node.place} calls once: {call.nonce}")
         node.jobs.append(call)
@@ -105,8 +108,9 @@ class CatchUpCluster(OnceCallObserver):
         starts = [call for call in self.starts if call.job == once.job]
         late = [call for call in starts if call.nonce.startswith("leader.late-")]
         self.time.count("start: late" if once in late else "start: on schedule")
+        is_requested_rerun = late == [once] and all(call.schedule.rerun_ms for call in starts)
         # Two starts on schedule are the subject of the job simulation.
-        if late and len(starts) > 1:
+        if late and len(starts) > 1 and not is_requested_rerun:
             raise InvariantViolation("once", f"{once.nonce} started after {starts[0].nonce}")
         if late and self.late_start_ban:
             raise InvariantViolation("late", f"{once.nonce} started although {self.late_start_ban}")

@@ -70,8 +70,9 @@ class Scenario(CatchUpCluster):
         self.world.network.holds.remove(hold)
 
     def run_until_start(self, seconds: float) -> None:
-        """Run until the job starts, or until the time has passed."""
-        self.time.run_until(self.time.now + int(seconds * 10**9), lambda: bool(self.starts))
+        """Run until the job's next start, or until the time has passed."""
+        count = len(self.starts)
+        self.time.run_until(self.time.now + int(seconds * 10**9), lambda: len(self.starts) > count)
 
     def lose_power_at_next_start(self, servers: str = "123") -> Node:
         """Run until the job starts, cut the power before any history is saved, and return its node."""
@@ -79,7 +80,7 @@ class Scenario(CatchUpCluster):
         assert self.starts
         self.power_failure(servers)
         self.run_for(2)  # a new agent would receive the notifications that are in flight
-        return self.starts[0].node
+        return self.starts[-1].node
 
     def record_miss_without_launchers(self) -> None:
         """Run until the miss is recorded."""

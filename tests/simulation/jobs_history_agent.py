@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any
 
 from leader.agent.job_wiring import make_job_components
+from leader.api.job_settings import JobSettings
 from leader.base import state_file
 from leader.base.durations import MILLISECOND_NS
 from leader.claims.runs import ReportRunOutcome
@@ -147,6 +148,12 @@ class JobHistoryAgent(JobAgent):
             self._after_callback(gone)
 
         super().leave(leaving, lambda: self.spawn(save_and_exit))
+
+    # Requests from `once`.
+
+    def open_ticket(self, run: RunRecord, settings: JobSettings) -> None:
+        """Share the settings that a running job has sent with its connection."""
+        self.act(partial(self.job_service.run_control.open_ticket, run, settings, is_waiting=False))
 
     # Requests from operators.
 

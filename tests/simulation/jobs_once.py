@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from leader.api.job_settings import RERUN, JobSettings
 from leader.base.durations import MILLISECOND_NS
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.model.runs import RunRecord, RunState
@@ -31,6 +32,7 @@ class Schedule:
     overlaps: bool = True
     reruns_interrupted: bool = False
     by_hand: bool = False
+    rerun_ms: int = 0
 
 
 class OnceCall:
@@ -143,6 +145,7 @@ class OnceCall:
             reruns_interrupted=schedule.reruns_interrupted,
             called_at=self.node.clock.read(self.began),
             by_hand=schedule.by_hand,
+            has_rerun=bool(schedule.rerun_ms),
         )
 
     def _answer(self, agent: JobAgent) -> Callable[[ClaimResponse], None]:
@@ -185,6 +188,8 @@ class OnceCall:
         if agent is not None and agent is not self._told_to:
             self._told_to = agent
             agent.connect(self._run(RunState.RUNNING))
+            if self.schedule.rerun_ms:
+                agent.open_ticket(self._run(RunState.RUNNING), JobSettings({RERUN: self.schedule.rerun_ms}))
         self.time.after(4 * POLL_NS, self._stand_for_it)
 
     def _end(self) -> None:

@@ -1,14 +1,14 @@
-"""A missed run starts late and never twice, and the checker notices when a rule is removed."""
+"""A missed run starts late, only a rerun starts twice, and the checker notices when a rule is removed."""
 
 import pytest
 
-from tests.simulation import catch_up_claim_scenarios, catch_up_scenarios
+from tests.simulation import catch_up_claim_scenarios, catch_up_scenarios, rerun_scenarios
 from tests.simulation.catch_up_seeds import MUST_HAPPEN, run_seed
 from tests.simulation.loader import ROOT
 from tests.simulation.scenario_mutants import ScenarioMutant
 
-SCENARIOS = catch_up_scenarios.SCENARIOS | catch_up_claim_scenarios.SCENARIOS
-MUTANTS = catch_up_scenarios.MUTANTS + catch_up_claim_scenarios.MUTANTS
+SCENARIOS = catch_up_scenarios.SCENARIOS | catch_up_claim_scenarios.SCENARIOS | rerun_scenarios.SCENARIOS
+MUTANTS = catch_up_scenarios.MUTANTS + catch_up_claim_scenarios.MUTANTS + rerun_scenarios.MUTANTS
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
