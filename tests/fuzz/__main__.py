@@ -8,6 +8,7 @@ from concurrent.futures import ProcessPoolExecutor
 
 from leader.base import clock
 from tests.fuzz.crontabs import run_crontabs, run_shell_lines
+from tests.fuzz.job_settings import run_settings_requests
 from tests.fuzz.peers import run_peer_messages
 from tests.fuzz.runs import run_messages, run_replies, run_requests
 
@@ -37,6 +38,7 @@ def main() -> None:
     messages = chosen.count // MESSAGES_SHARE
     for name, run, count in (
         ("requests", run_requests, chosen.count),
+        ("requests with job settings", run_settings_requests, messages),
         ("replies", run_replies, chosen.count - messages),
         ("replies that are published", run_messages, messages),
         ("exchanges between peers", run_peer_messages, messages),

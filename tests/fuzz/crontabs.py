@@ -92,20 +92,36 @@ VALUES = {
     "LEADER_SOCKET": ("/run/leader/leader.sock", "/none", "rel", "/" + "x" * 300),
     "LEADER_RUNTIME_DIR": ("/run/leader", ""),
     "XDG_RUNTIME_DIR": ("/run/user/1", ""),
-    "LEADER_OVERLAP": ("skip", "allow", "x"),
+    "LEADER_OVERLAP": ("skip", "allow", "wait", "x"),
+    "LEADER_NEEDS": (
+        "a",
+        "b",
+        "a,b",
+        "a,a",
+        "a,",
+        "a b",
+        '"a, b"',
+        "a:db",
+        "$X",
+        ",".join("abcdefghijk"),
+        "",
+    ),
+    "LEADER_LOCK": ("db", "db,a", "a:default", "/run/x.lock", "$X", "x" * 70, ""),
+    "LEADER_SLOW_AFTER": ("never", "NEVER", "off"),
     "LEADER_RETRIES": NUMBERS,
     "LEADER_ALERT_AFTER": NUMBERS,
 }
 DURATION_VARIABLES = tuple(
-    f"LEADER_{name}" for name in ("CATCH_UP", "GAP", "MAX_RUN", "RETRY_DELAY", "WAIT", "X")
+    f"LEADER_{name}"
+    for name in ("CATCH_UP", "GAP", "MAX_RUN", "RERUN", "RETRY_DELAY", "SLOW_AFTER", "WAIT", "X")
 )
 DURATION_OPTIONS = (
     *("--catch-up", "--gap", "--max-run", "--retry-delay", "--retries", "--wait", "--timeout", "--for"),
-    *("--grace", "--term", "--alert-after"),
+    *("--grace", "--term", "--alert-after", "--rerun", "--slow-after"),
 )
 OPTIONS = (
     "--election db",
-    "--overlap skip",
+    *("--overlap skip", "--overlap wait", "--lock db", "--lock", "--needs a", "--needs=b,a", "--needs ,"),
     "--socket /x",
     "--manual",
     "--force",
@@ -117,6 +133,8 @@ OPTIONS = (
 SUBCOMMANDS = (
     "once a",
     "once a",
+    "once a --needs b",
+    "once b --needs a --rerun 2h",
     "once",
     "is-leader",
     "is-leader",
