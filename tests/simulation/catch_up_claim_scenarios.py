@@ -21,6 +21,7 @@ SERVICE = "leader/catch_up/service.py"
 TICK_CLAIM = "leader/claims/tick_claim.py"
 CHECKS = "leader/claims/claim_checks.py"
 HISTORY = "leader/model/job_history.py"
+DISABLES = "leader/job_history/disables.py"
 STORE = "leader/job_history/store.py"
 COORDINATOR = "leader/claims/coordinator.py"
 CLAIM, CONFIRM, READ = "claimscheduled", "confirmholder", "readruns"
@@ -209,7 +210,7 @@ def operator_clears_the_job() -> None:
     _ban_late_start("the job was cleared", clear)
 
 
-@kills("a past disable does not cancel", LATE, STORE, "record.version >= tick_ms or ")
+@kills("a past disable does not cancel", LATE, DISABLES, "record.version >= wall_ms or ")
 def operator_disables_and_enables_the_job() -> None:
     """The disable cancels the late start, although it no longer applies."""
 

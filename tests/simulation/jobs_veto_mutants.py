@@ -9,6 +9,7 @@ from functools import partial
 from tests.simulation.mutants import Mutant
 
 in_claim_checks = partial(Mutant, "leader/claims/claim_checks.py", by_seeds=False)
+in_disables = partial(Mutant, "leader/job_history/disables.py")
 in_history_store = partial(Mutant, "leader/job_history/store.py", by_seeds=False)
 in_maintenance = partial(Mutant, "leader/job_history/maintenance.py", by_seeds=False)
 in_history = partial(Mutant, "leader/model/job_history.py", by_seeds=False)
@@ -40,10 +41,10 @@ VETO_MUTANTS = (
         "if False:",
         by_seeds=True,
     ),
-    in_history_store(
+    in_disables(
         "a disable never expires",
         "veto-disable-expired",
-        " and disable.applies_at(wall_ms) else",
+        " and own.applies_at(wall_ms) else",
         " else",
         by_seeds=True,
     ),
@@ -64,7 +65,7 @@ VETO_MUTANTS = (
     in_record_table(
         "a record's version follows a clock that is set back",
         "veto-enable-after-clock-set-back",
-        "max(clock.wall_ms(), old.version + 1 if old else 0)",
+        "max(clock.wall_ms(), min_version, old.version + 1 if old else 0)",
         "clock.wall_ms()",
     ),
     in_record_store(
