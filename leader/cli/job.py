@@ -231,7 +231,8 @@ def disable(  # noqa: PLR0913, PLR0917 - one for each option
     _print_result(result, f"{name} is disabled on all nodes {period}")
     if nodes := sorted({run.node for status in result.jobs for run in status.running}):
         print_note(
-            f"its run on {', '.join(nodes)} continues, without retries: `leader job stop {name}` ends it"
+            f"its run on {', '.join(nodes)} continues, without retries, unless it was still waiting: "
+            f"`leader job stop {name}` ends it"
         )
     if any(map(_has_generated_name, result.jobs)):
         print_note(
