@@ -344,8 +344,7 @@ class JobManagementService:
         self._require_current_nodes("would still run a disabled job")
 
         def change() -> Steps[tuple[list[ActiveRun], list[ActiveRun]]]:
-            jobs = (yield from self.report()).jobs
-            known = [(job.job, job.election) for job in jobs if not (job.removed or _is_untracked(job.lines))]
+            known = yield from self._callable_jobs()
             disable = self._new_disable(reason, for_ms, _user(peer) + ALL_JOBS_MARK)
             runs = yield from self._split_running(disable)
             self._event_bus.publish("all-jobs-disabled", "all jobs were disabled", uid=peer.uid, pid=peer.pid)
@@ -361,6 +360,19 @@ class JobManagementService:
             active_runs=active,
             older_nodes=self._outdated_nodes(RUN_TICKETS),
         )
+
+    def _callable_jobs(self) -> Steps[list[JobKey]]:
+        """Return the jobs that may be called: first those of the crontabs, then those of scripts."""
+        lines, now_ms = ClusterCrontabLines(self._cluster.inventories().values()).jobs, clock.wall_ms()
+
+        def if_callable(key: JobKey) -> JobKey | None:
+            if key in lines:
+                return (
+                    key if any(line.guard != CronGuardCommand.IS_LEADER for line, _ in lines[key]) else None
+                )
+            return None if key in self.removed_jobs or self.history.get(key).is_expired(now_ms) else key
+
+        return collect(if_callable, dict.fromkeys((*lines, *self.history.jobs())))
 
     def _split_running(self, switch: JobDisableRecord) -> Steps[tuple[list[ActiveRun], list[ActiveRun]]]:
         """Return the runs that disabling all jobs now would cancel, and those that would continue."""

@@ -65,6 +65,20 @@ def test_screens_show_the_switch_until_it_expires(cluster):
     assert (cluster.job("sync").minutes, cluster.job("plain").minutes) == (["01:57"], ["01:56", "01:57"])
 
 
+def test_switch_covers_the_job_of_a_script_but_lists_no_removed_job(cluster):
+    """Only the first needs a copy for older agents."""
+    cluster.start(GUARD + line("former"), ONE_NODE)
+    node = cluster.leader()
+    node.output_of("leader once scripted -- scripted")
+    cluster.wait_until("01:56:10")
+    cluster.write_crontab(GUARD + line("sync"))
+    cluster.wait(minutes=1)
+    node.output_of(DISABLE)
+    assert not job_status(node, "former")["disabled"]
+    saved = (node.state / "records-test.log").read_text()
+    assert [job for job in ("scripted", "former") if f"disabled/{job}:" in saved] == ["scripted"]
+
+
 def test_uncalled_run_of_a_new_job_is_not_missed_and_does_not_start_late(cluster):
     """The job has no record of its own, and cron is down when it is due."""
     cluster.start(GUARD + line("sync", "30"), ONE_NODE, launcher=True)
