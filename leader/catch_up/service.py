@@ -39,6 +39,8 @@ LEAVE_TIMEOUT_NS = 10 * MINUTE_NS
 """How long a candidate must be absent, while this node has a majority, before it counts as having left."""
 RERUN_SILENCE_NS = 2 * MINUTE_NS
 """How long a node must be silent before its interrupted run is repeated without its word."""
+SHUTDOWN_MS = 90_000
+"""How long a machine may keep running after its jobs got SIGTERM: systemd's default stop timeout."""
 CHECK_TIMEOUT_NS = 30 * SECOND_NS
 """How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
 SYNC_TIMEOUT_S, RETRY_DELAY_S = 2.0, 1.0
@@ -215,8 +217,8 @@ class CatchUpService:
         if not self._records.has_synced or self._voters.spare_votes(epochs) < 0:
             return NO_MAJORITY
         repeated = self._history.repeatable_run(run.key)
-        if repeated and self._may_still_run(run.key, repeated):
-            return f"it may still be running on {repeated.node}"
+        if repeated and (obstacle := self._rerun_obstacle(run, repeated)):
+            return obstacle
         reports = {**self._reports, self._node: self._own_report([run.key], epochs)}
         nodes = nodes_in_doubt(
             run.key, run.tick_ms, self._voters, epochs, reports, run.node, is_rerun=bool(repeated)
@@ -232,11 +234,16 @@ class CatchUpService:
             f"to start it anyway, use leader job run {name_argument(run.key[0])}"
         )
 
-    def _may_still_run(self, key: JobKey, interrupted: JobHistoryEntry) -> bool:
+    def _rerun_obstacle(self, run: MissedRun, interrupted: JobHistoryEntry) -> str:
+        node = interrupted.node
         # A command outlives its agent, so an upgrade or a short partition must not start a second copy.
-        if self._history.has_node_confirmed_end(key, interrupted):
-            return False
-        return self._jobs.runs.silent_for_ns(interrupted.node) < RERUN_SILENCE_NS
+        has_ended = self._history.has_node_confirmed_end(run.key, interrupted)
+        if not has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
+            return f"it may still be running on {node}"
+        # An exit code means that a signal ended the run. Its machine must not take the only rerun down too.
+        if node == run.node and interrupted.code and clock.wall_ms() < interrupted.wall_end_ms + SHUTDOWN_MS:
+            return f"{node} may be shutting down"
+        return ""
 
     def _log_waiting_runs(self, runs: Sequence[MissedRunStatus]) -> Steps[None]:
         waiting = {
