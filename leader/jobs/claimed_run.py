@@ -42,7 +42,6 @@ KILL_GRACE_NS = 10_000_000_000
 """Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
 REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
-TURN_POLL_NS = 2_000_000_000
 SURVIVOR_POLL_NS = 1_000_000_000
 
 
@@ -159,7 +158,8 @@ class ClaimedJobRun:
                 if obstacle and obstacle != last_note and (self._call.is_manual or os.isatty(2)):
                     print_error(self._options.program, last_note := obstacle)
                 # The agent writes to the connection when the lock is free, or the run must stop.
-                for number in signals.wait(now_ns() + TURN_POLL_NS if obstacle else 0, descriptor):
+                wake_ns = client.next_poll_ns(is_connected=descriptor >= 0) if obstacle else 0
+                for number in signals.wait(wake_ns, descriptor):
                     if number in TERMINATING_SIGNALS:
                         return self._report_signal_during_wait(SIGNALLED + number)
                 if obstacle is None:

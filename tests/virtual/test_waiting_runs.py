@@ -278,3 +278,14 @@ def test_ticket_of_a_long_silent_node_delays_nothing_until_it_returns(cluster):
     node.begin("leader once b --lock db -- b")
     cluster.wait(seconds=40)
     assert (recent(node, "b"), cluster.job("b").starts) == (["running"], [])
+
+
+def test_long_queue_passes_its_lock_on_without_delay(cluster):
+    """The guards at its end poll only every ten seconds, so they must be woken."""
+    (work,) = programs(cluster, work=0.1)
+    cluster.start(names=ONE_NODE)
+    node = cluster.leader()
+    for number in range(20):
+        node.begin(f"leader once job{number} --lock db -- work")
+    cluster.wait(seconds=5)
+    assert len(work.finished) == 20

@@ -32,6 +32,8 @@ from leader.records.store import SharedRecordStore
 
 ABSENCE_LEASES = 2
 """How long a node must be absent to lose its locks. It becomes absent after one lease of silence."""
+FRONT_OF_QUEUE = 10
+"""The runs behind this many others poll less often. They are woken when they are next."""
 POLL_TIMEOUT_S = 30
 """How long a guard may fail to ask, as after Ctrl-Z, before later runs pass it."""
 UNDECIDED = Obstacle("waiting for a majority of the Redis servers")
@@ -188,8 +190,11 @@ class RunTurnService:
         if not ticket.lock:
             return None
         if rival := self._find_rival(ticket):
-            is_nested = rival.ticket.nonce in request.enclosing_runs
-            return NESTED if is_nested else Obstacle(f"waiting for {rival.key[0]} on {rival.node}")
+            if rival.ticket.nonce in request.enclosing_runs:
+                return NESTED
+            front = self._tickets.queue(ticket.lock)[:FRONT_OF_QUEUE]
+            is_far_back = len(front) == FRONT_OF_QUEUE and all(it.ticket.nonce != run.nonce for it in front)
+            return Obstacle(f"waiting for {rival.key[0]} on {rival.node}", is_long=is_far_back)
         # The job's previous run may have started before its line got the lock, or on an older agent.
         for other in self._history.get(request.key).running:
             its_ticket = self._tickets.get(request.key, other)
