@@ -97,9 +97,7 @@ def _parse_parents(text: str) -> str:
     if len(names) > MAX_PARENTS:
         raise ValueError(f"a job can wait for at most {MAX_PARENTS} others")
     if any(len(name.split()) != 1 for name in names):
-        raise ValueError(
-            f"{text!r} is not a list of jobs: put one comma between two names, as in dump,export"
-        )
+        raise ValueError(f"{text!r} is not a list of jobs: use one comma and no space, as in dump,export")
     return ",".join(dict.fromkeys(_parse_name(name.strip()) for name in names))
 
 

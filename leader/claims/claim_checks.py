@@ -1,7 +1,7 @@
 """Reasons against a claim that the Redis servers' runs do not show.
 
 The job may be disabled or running manually, or the servers may have evicted or lost a run. These checks only
-ever prevent a start, so the safety argument of the claim does not depend on them.
+ever prevent a start. The safety argument depends on just one: that a rerun's guard has asked for it.
 """
 
 from dataclasses import replace
