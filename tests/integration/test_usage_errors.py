@@ -65,7 +65,7 @@ def assert_one_line_error(result: ProcessResult, code: int, fact: str) -> None:
         ("once a --wait 40s -- true", "a late node could run the job twice"),
         ("once a --gap 1m --wait 51s -- true", "is more than --gap minus 10s, 50s: a late node"),
         ("once a --gap soon -- true", "--gap"),
-        ("once a --overlap maybe -- true", "use allow or skip"),
+        ("once a --overlap maybe -- true", "use allow, skip or wait"),
         ("once a --skipped-exit 255 -- true", "from 0 to 254"),
         ("once a/b -- true", "cannot be a name"),
         ("once a -c ' '", "the line is empty"),
