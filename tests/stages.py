@@ -74,6 +74,7 @@ PROCESS = [
     # The guards and the library.
     "e2e/test_is_leader_faults.py",
     "e2e/test_is_leader_shell.py",
+    "e2e/test_job_controls.py",
     "e2e/test_once.py",
     "e2e/test_output_upload.py",
     "e2e/test_run.py",

@@ -144,6 +144,21 @@ def test_stopping_replica_stays_a_candidate_for_its_waiting_call_and_its_inner_g
     assert group.lines("ran") == ["led"]
 
 
+def test_stop_waits_for_a_waiting_run(group):
+    """That run starts on the stopping replica, although the other one leads by then."""
+    line = "1 * * * * LEADER_JOB=upload LEADER_NEEDS=slow echo $LEADER_NODE >> uploaded\n"
+    old = start_waiting_job(group, line, count=2)
+    (other,) = set(group.replicas) - {old}
+    until(lambda: "upload | leader: started" in old.output, "the upload is claimed")
+    old.signal()
+    until(other.leads, "the replica has handed over", poll_s=0.3)
+    assert group.lines("uploaded") == []
+    (group.app / "go").touch()
+    assert old.wait() == 0
+    assert group.lines("uploaded") == [old.name]
+    assert "upload | leader: done" in old.output
+
+
 def test_stop_waits_for_a_manual_run(group):
     """That run is no child of the scheduler."""
     replica = group.start(f"{NEVER} LEADER_JOB=slow {WAITING}; sleep 2; touch ended\n", 1)
