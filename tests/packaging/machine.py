@@ -122,9 +122,7 @@ class Machine:
         return self
 
     def __exit__(self, *_: object) -> None:
-        assert self._process is not None
-        self._process.kill()
-        self._process.wait()
+        self.kill()
         leaving = ["unshare", "--mount", "sh", "-c", LEAVE, "sh", str(self._directory), self._cgroup]
         until(
             lambda: subprocess.run(leaving, capture_output=True, check=False).returncode == 0, "all has ended"
@@ -161,6 +159,11 @@ class Machine:
         """The host PID of the machine's init process."""
         return self._first
 
+    @property
+    def is_running(self) -> bool:
+        """Whether the machine is up."""
+        return self._process is not None and self._process.poll() is None
+
     # Operations for tests.
 
     def run(self, line: str, user: str = "root", within_s: float = 60) -> ProcessResult:
@@ -187,6 +190,12 @@ class Machine:
         ended = self.run(line, user, within_s)
         assert ended.code == 0, f"{line}\nended with {ended.code}: {ended.output}{ended.stderr}"
         return ended.output.strip()
+
+    def kill(self) -> None:
+        """Kill all processes at once, as a power cut does."""
+        assert self._process is not None
+        self._process.kill()
+        self._process.wait()
 
     def reboot(self, within_s: float = 120) -> None:
         """Run `reboot`, wait until systemd has exited, and boot again with the enabled units."""
