@@ -1,0 +1,192 @@
+"""Locks, parents, slow runs and `job disable --all` beside version 0.6, which has none of them."""
+
+import json
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from leader.model.stop_causes import STOPPED_EXIT_CODE
+from tests.e2e.released import Release, install_release
+from tests.e2e.test_released_alerts import MixedCluster
+from tests.e2e.test_released_records import hand_over, output_of
+from tests.integration.long_leases import unstarted_cluster
+from tests.support import processes
+from tests.support.agents import Node, ProcessResult
+from tests.support.example_jobs import install_crontab
+from tests.support.gated_jobs import GatedJob, final_state, stored_records
+from tests.support.inventories import inventory_of
+from tests.support.job_api import problem_kinds, request, run_job, status_of
+from tests.support.polling import always, until
+from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(720)]
+CURRENT_PROGRAMS = Path(sys.executable).parent
+RAN = ProcessResult(0, "ran\n")
+LEAP_DAY = "0 3 29 2 * root"
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install version 0.6."""
+    return install_release(tmp_path_factory.mktemp("released"), "e3180216")
+
+
+@pytest.fixture
+def mixed(release: Release) -> Iterator[MixedCluster]:
+    """Provide a node of each version, whose agents have not started."""
+    with unstarted_cluster("") as cluster:
+        command = f'echo "$LEADER_TEXT" >> {cluster.directory}/alerts'
+        cluster.settings = replace(cluster.settings, more=f"[jobs]\non_trouble = {json.dumps([command])}")
+        old, new = cluster.add("old"), cluster.add("new")
+        old.program = release.command
+        yield MixedCluster(cluster, release, old, new)
+
+
+def call_line(programs: Path, node: Node, job: str, settings: str = "", command="echo ran") -> ProcessResult:
+    """Call a crontab line as cron does, with the guard in `programs`. Each call is a new tick."""
+    line = f"LEADER_JOB={job} LEADER_GAP=1ms {settings} {command}"
+    return processes.run([str(programs / "leader-once"), "-c", line], node.base_environment())
+
+
+def assert_refused(result: ProcessResult, reason: str) -> None:
+    """Assert that the command has not run, and that one line gives the reason."""
+    assert (bool(result.code), result.output, result.stderr.count("\n")) == (True, "", 1), result
+    assert reason in result.stderr
+
+
+def test_released_guard_ignores_the_new_variables_and_refuses_wait_and_the_new_options(mixed) -> None:
+    """Under either agent, its job runs although the lock is held and the parent has failed."""
+    mixed.start(leader=mixed.new)
+    holder = GatedJob(mixed.new, "index", "--lock=db")
+    holder.wait_until_started()
+    run_job(mixed.new, "dump", 3)
+    settings = "LEADER_LOCK=db LEADER_NEEDS=dump LEADER_RERUN=6h LEADER_SLOW_AFTER=30m"
+    for node in (mixed.new, mixed.old):
+        hand_over(mixed.cluster, node)
+        assert call_line(mixed.release.programs, node, "upload", settings) == RAN
+        assert_refused(call_line(mixed.release.programs, node, "upload", "LEADER_OVERLAP=wait"), "'wait'")
+    for option in ("--lock=db", "--needs=dump", "--rerun=6h", "--slow-after=30m", "--overlap=wait"):
+        assert_refused(mixed.old.run("once", "other", option, "--", "echo", "ran"), option.partition("=")[0])
+    assert holder.finish() == 0
+
+
+def test_current_guard_under_a_released_agent_refuses_only_a_run_that_must_wait(mixed: MixedCluster) -> None:
+    """Both agents report the refused runs."""
+    mixed.start(leader=mixed.old)
+    assert call_line(CURRENT_PROGRAMS, mixed.old, "dump", "LEADER_RERUN=6h LEADER_SLOW_AFTER=30m") == RAN
+    assert final_state(mixed.old, "dump") == "done"
+    for number, setting in enumerate(("LEADER_LOCK=db", "LEADER_NEEDS=dump", "LEADER_OVERLAP=wait")):
+        result = call_line(CURRENT_PROGRAMS, mixed.old, f"job{number}", setting)
+        assert_refused(result, "the running agent is too old")
+        assert result.code == STOPPED_EXIT_CODE
+    for node in (mixed.old, mixed.new):
+        until(lambda node=node: problem_kinds(node).count("stopped") == 3, f"{node} reports each run")
+
+
+def test_doctor_warns_only_while_a_released_node_can_lead(mixed: MixedCluster) -> None:
+    """That node still reads the other's inventory."""
+    old, new = mixed.old, mixed.new
+
+    def warnings() -> list[dict]:
+        findings = json.loads(new.run("doctor", "--json", f"--config={new.config}").output)["findings"]
+        return [finding for finding in findings if finding["code"] == "node-ignores-settings"]
+
+    for node, programs in ((old, mixed.release.programs), (new, CURRENT_PROGRAMS)):
+        install_crontab(
+            node, f"SHELL={programs}/leader-once\n{LEAP_DAY} LEADER_JOB=dump LEADER_LOCK=db true\n"
+        )
+    mixed.start(leader=new)
+    assert [line["job"] for line in inventory_of(new, seen_by=old)["lines"]] == ["dump"]
+    (warning,) = warnings()
+    assert "old can lead with a version that is too old for the settings of dump" in warning.values()
+    old.configure(replace(old.settings, elections={"default": 0}))
+    old.reload()
+    until(lambda: not warnings(), "the warning ends", poll_s=1)
+
+
+def test_released_leader_obeys_disable_all_and_enable_all(mixed: MixedCluster) -> None:
+    """One job has run before, one is known only from a crontab, and one is also disabled individually."""
+    old, new, jobs = mixed.old, mixed.new, ("called", "listed", "broken")
+
+    def running_jobs() -> list[str]:
+        return [job for job in jobs if call_line(mixed.release.programs, old, job) == RAN]
+
+    def wait_until_disabled(*expected: str) -> None:
+        until(lambda: tuple(job for job in jobs if status_of(old, job)["disabled"]) == expected, "it arrives")
+
+    install_crontab(old, "".join(f"{LEAP_DAY} leader once {job} -- true\n" for job in jobs[1:]))
+    mixed.start(leader=old)
+    active = GatedJob(old, "called")
+    until(lambda: status_of(new, "called")["running"] and status_of(new, "listed"), "the jobs are known")
+    output_of(new, "job", "disable", "broken")
+    assert_refused(new.run("job", "disable", "--all", f"--socket={old.socket}"), "too old")
+    result = new.run("job", "disable", "--all", "--wait=1s")
+    assert (result.code, "still active: called on old" in result.stderr) == (1, True), result
+    assert "older version of leader on old" in result.stderr
+    assert active.finish() == 0
+    output_of(new, "job", "disable", "--all", "--wait=50s")
+    wait_until_disabled(*jobs)
+    assert running_jobs() == []
+    output_of(new, "job", "enable", "--all")
+    wait_until_disabled("broken")
+    assert running_jobs() == ["called", "listed"]
+
+
+def test_released_leader_leaves_the_new_tables_and_the_slow_alert_alone(mixed: MixedCluster) -> None:
+    """The run's end brings one recovery, although that node still leads."""
+    old, new = mixed.old, mixed.new
+
+    def new_tables() -> list[dict[str, str]]:
+        return [stored_records(old, table) for table in ("run-tickets", "disabled-all", "slow-runs")]
+
+    mixed.start(leader=new)
+    dump = GatedJob(new, "dump", "--lock=db", "--slow-after=1s")
+    dump.wait_until_started()
+    for action in ("disable", "enable"):
+        output_of(new, "job", action, "--all")
+    mixed.wait_for_alert("dump")
+    until(lambda: '"deliveries":{"' in str(stored_records(old, "slow-runs")), "the delivery is recorded")
+    before = new_tables()
+    assert all(before)
+    assert "dump" in output_of(old, "health", f"--socket={new.socket}", code=1)
+    mixed.release.check_schema(request(new, "/v1/job-status/dump")[1], "job-status")
+
+    hand_over(mixed.cluster, old)
+    old.reload()
+    always(lambda: len(mixed.alerts()) == 1, "it is neither resolved nor repeated", 1.5 * BATCH_DELAY_S)
+    assert (new_tables(), problem_kinds(old), old.leads()) == (before, [], True)
+    assert dump.finish() == 0
+    until(lambda: len(mixed.alerts("dump")) == 2, "the recovery arrives", 2 * ALERT_TIMEOUT_S)
+
+
+def test_released_leader_raises_no_alert_for_a_cancelled_wait(mixed: MixedCluster) -> None:
+    """The alert about a later failure shows that none is pending."""
+    old, new = mixed.old, mixed.new
+    mixed.start(leader=new)
+    holder = GatedJob(new, "dump", "--lock=db")
+    holder.wait_until_started()
+    waiting = GatedJob(new, "index", "--lock=db")
+    waiting.wait_until_waiting()
+    hand_over(mixed.cluster, old)
+    output_of(old, "job", "disable", "index")
+    assert (waiting.wait(), waiting.output, waiting.has_started) == (0, "", False)
+    output_of(old, "job", "enable", "index")
+    assert (holder.finish(), final_state(old, "index")) == (0, "stopped")
+    run_job(old, "marker", 3)
+    mixed.wait_for_alert("marker failed")
+    assert (mixed.alerts("index"), problem_kinds(old)) == ([], ["failed"])
+
+
+@pytest.mark.parametrize("agent", ["old", "new"])
+def test_alert_threshold_works_with_the_other_versions_guard(mixed: MixedCluster, agent: str) -> None:
+    """The first failure is tolerated, and the second is a problem."""
+    node = mixed.cluster.nodes[agent]
+    programs = CURRENT_PROGRAMS if node is mixed.old else mixed.release.programs
+    node.start()
+    until(node.leads, "the node leads")
+    for is_problem in (False, True):
+        assert call_line(programs, node, "rates", "LEADER_ALERT_AFTER=2", "false").code == 1
+        assert (final_state(node, "rates"), "failed" in problem_kinds(node)) == ("failed", is_problem)
