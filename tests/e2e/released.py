@@ -37,6 +37,8 @@ RELEASES_WITH_SERVICES = RELEASES[RELEASES.index("8675ac3c") :]
 """The releases that have services, known candidates, cron's table file and `alerts-v4`."""
 RELEASES_WITH_RUN_LOG = RELEASES[RELEASES.index("e3180216") :]
 """The releases that have the run log, messages between agents, and declared kinds of alerts."""
+RELEASES_WITH_RUN_TICKETS = RELEASES_WITH_RUN_LOG[1:]
+"""The releases after 0.6, which have run tickets, slow alerts and `job disable --all`."""
 
 
 @dataclass(frozen=True, slots=True)

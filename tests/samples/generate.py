@@ -21,16 +21,18 @@ from tests.e2e.released import (
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_RUN_LOG,
+    RELEASES_WITH_RUN_TICKETS,
     RELEASES_WITH_SERVICES,
     RELEASES_WITH_SETUP,
     Release,
     install_release,
 )
 from tests.samples.deploy import record_deploy
+from tests.samples.job_controls import record_job_controls
 from tests.samples.maintenance import record_maintenance
 from tests.samples.outage import record_outage
 from tests.samples.recording import read_consistent_files, read_cron_files, read_responses, record_file, run
-from tests.samples.stored import DEPLOY, MAINTENANCE, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
+from tests.samples.stored import DEPLOY, JOB_CONTROLS, MAINTENANCE, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
 from tests.support.agents import Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.inventories import CrontabTree, inventory_of
@@ -109,6 +111,8 @@ def main() -> None:
             files |= {f"{DEPLOY}/{name}": text for name, text in record_deploy(release).items()}
         if commit in RELEASES_WITH_RUN_LOG:
             files |= {f"{MAINTENANCE}/{name}": text for name, text in record_maintenance(release).items()}
+        if commit in RELEASES_WITH_RUN_TICKETS:
+            files |= {f"{JOB_CONTROLS}/{name}": text for name, text in record_job_controls(release).items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)

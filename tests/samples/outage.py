@@ -11,7 +11,7 @@ import redis
 from leader.base.durations import MILLISECOND_NS
 from tests.e2e.released import Release
 from tests.samples.recording import read_consistent_files, read_responses, record_file, run
-from tests.support.agents import CLUSTER, Settings, quorum_of, short_directory
+from tests.support.agents import CLUSTER, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.job_api import request, status_of
 from tests.support.polling import until
@@ -100,7 +100,7 @@ def record_outage(release: Release, *, has_mutes: bool, has_services: bool) -> d
         return files | pins | record_lost_majority(cluster) | {"stamps.json": read_stamps(a)}
 
 
-def wait_for_records(node: CronNode, *texts: str) -> None:
+def wait_for_records(node: Node, *texts: str) -> None:
     """Wait until the node's file of shared records contains each text."""
     for text in texts:
         until(lambda text=text: text in record_file(node), f"{node} stores {text}", STEP_TIMEOUT_S, poll_s=1)

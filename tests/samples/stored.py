@@ -14,8 +14,10 @@ Each release has a directory that is named after its commit. Never edit or regen
     run-log/     from version 0.6 on, the SQLite files of node a, as SQL
     maintenance/ from version 0.6 on, a fourth cluster: the files of node a as above, `peer-messages.json`
                  with the messages between a and b, and `output.json` with what b printed for each job
+    job-controls/ from version 0.7 on, node a of a fifth cluster, with waiting runs and all jobs disabled
 
-`run-log-1/` has version 1 of those files with every kind of row, and in `commands.json` what was printed.
+`run-log-1/` has version 1 of the run log with every kind of row, and in `commands.json` what was printed.
+`job-controls-1/` has the first version of the files in `job-controls/`.
 """
 
 import json
@@ -23,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 SAMPLES = Path(__file__).parent
-OUTAGE, DEPLOY, MAINTENANCE = "outage", "deploy", "maintenance"
+OUTAGE, DEPLOY, MAINTENANCE, JOB_CONTROLS = "outage", "deploy", "maintenance", "job-controls"
 BOOT_ID = "00000000-0000-0000-0000-000000000000"
 """Replaces the boot id of the machine that generated the samples."""
 PASSWORD = "sample-password"

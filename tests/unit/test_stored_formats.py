@@ -67,6 +67,7 @@ from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_RUN_LOG,
+    RELEASES_WITH_RUN_TICKETS,
     RELEASES_WITH_SERVICES,
     RELEASES_WITH_SETUP,
     VERSIONS,
@@ -74,6 +75,7 @@ from tests.e2e.released import (
 from tests.samples.stored import (
     BOOT_ID,
     DEPLOY,
+    JOB_CONTROLS,
     MAINTENANCE,
     OUTAGE,
     PASSWORD,
@@ -117,11 +119,16 @@ SCHEMAS = {
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
 """A node publishes these with its cron status, but no version reads them from a node entry."""
 OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
+JOB_CONTROL_CLUSTERS = [
+    "job-controls-1",
+    *(f"{commit}/{JOB_CONTROLS}" for commit in RELEASES_WITH_RUN_TICKETS),
+]
 CLUSTERS = [
     *RELEASES_WITH_RECORDS,
     *OUTAGES,
     *(f"{commit}/{DEPLOY}" for commit in RELEASES_WITH_SERVICES),
     *(f"{commit}/{MAINTENANCE}" for commit in RELEASES_WITH_RUN_LOG),
+    *JOB_CONTROL_CLUSTERS,
 ]
 
 

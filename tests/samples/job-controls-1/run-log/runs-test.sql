@@ -1,0 +1,31 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1798780273283,1798780291093);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1798780285363,'report:default','02ba54523793b8640dffa44452725a0e','done','a',1798780282222,134,0,45000,1,'',1798780285525,0,1);
+INSERT INTO "runs" VALUES(1798780285783,'archive:default','f7660810064e9c550de8bb48e2d79f50','failed','a',1798780282222,48,3,45000,1,'',1798780286036,1,1);
+INSERT INTO "runs" VALUES(1798780286188,'orphan:default','39edf902865300cdc37a7898f56efaaa','stopped','a',1798780282222,76,75,45000,1,'dependency',1798780286424,1,1);
+INSERT INTO "runs" VALUES(1798780290192,'upload:default','d87e061e9a65aa74a551aafef1ac1c06','done','a',1798780282222,50,0,45000,1,'',1798780290431,0,1);
+INSERT INTO "runs" VALUES(1798780290507,'index:default','825041e60fd7db72c06f6ad0a1bdca6a','done','a',1798780282222,88,0,45000,1,'',1798780290743,0,1);
+INSERT INTO "runs" VALUES(1798780290997,'dump:default','f1547b416a6abc128d4d951b07b94131','running','a',1798780282222,0,0,45000,1,'',1798780291051,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('archive:default',1,1,0);
+INSERT INTO "shares" VALUES('dump:default',0,1,0);
+INSERT INTO "shares" VALUES('index:default',0,1,0);
+INSERT INTO "shares" VALUES('orphan:default',1,1,0);
+INSERT INTO "shares" VALUES('report:default',0,1,0);
+INSERT INTO "shares" VALUES('upload:default',0,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
