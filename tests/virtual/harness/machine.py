@@ -108,6 +108,11 @@ class Machine:
         """What the machine's agents have logged."""
         return "".join(f"{line}\n" for machine, line in self.cluster.log_lines if machine is self)
 
+    @property
+    def processes(self) -> list[Process]:
+        """The processes that have not ended."""
+        return [it for it in self.loop.processes.values() if it.machine is self and it.is_running]
+
     # The agent. No service manager restarts it.
 
     @property
@@ -233,9 +238,8 @@ class Machine:
 
     def power_off(self) -> None:
         """Kill all processes and the machine's Redis server, which loses its data."""
-        for process in list(self.loop.processes.values()):
-            if process.machine is self:
-                process.kill()
+        for process in self.processes:
+            process.kill()
         self.is_on = False
         self.cluster.apply_link_changes()
         if self.server:

@@ -9,6 +9,7 @@ import io
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from math import inf
 from weakref import WeakSet
 
 from greenlet import getcurrent, greenlet
@@ -31,6 +32,9 @@ class Process:
         self.stdout = parent.stdout if parent else io.StringIO()
         self.stderr = parent.stderr if parent else io.StringIO()
         self.started_ns = self.loop.now_ns
+        self.started_ms, self.ended_ms = machine.cluster.wall_ms(), inf
+        """The true times, whatever the machine's clock shows."""
+        self.argv: list[str] = []
         self.ended = asyncio.Event()
         self.result = None
         self.is_suspended = False
@@ -62,6 +66,7 @@ class Process:
         self._unfinished_tasks.append(self.loop.create_task(run()))  # the loop keeps no strong reference
 
     def _end(self) -> None:
+        self.ended_ms = min(self.ended_ms, self.machine.cluster.wall_ms())
         self.ended.set()
         for connection in self.databases:
             connection.close()
@@ -73,6 +78,9 @@ class Process:
     @property
     def output(self) -> str:
         return self.stdout.getvalue() + self.stderr.getvalue()
+
+    def descends_from(self, other: "Process") -> bool:
+        return self.parent is not None and (self.parent is other or self.parent.descends_from(other))
 
     def spawn(self, program: Callable[[], object], environment=None) -> "Process":
         """Start a child that shares this process's output."""

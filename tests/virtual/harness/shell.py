@@ -34,6 +34,7 @@ class Start:
     at_ms: int
     tick_ms: int
     exit_code: int
+    process: Process = field(compare=False, repr=False)
 
     @property
     def time(self) -> str:
@@ -102,6 +103,7 @@ def start(argv, added_variables) -> Process:
 
 def run(argv) -> int:  # noqa: PLR0911 - one for each program
     """Run a program in the current process, and return its exit code."""
+    current_process().argv = list(argv)
     match [argv[0].rpartition("/")[2], *argv[1:]]:
         case ["sh" | "bash", "-c", line]:
             return _run_line(line)
@@ -155,7 +157,7 @@ def _run_job(name: str) -> int:
     cluster = process.machine.cluster
     job, tick = cluster.job(name), process.environment.get("LEADER_TICK", "")
     tick_ms = int(datetime.fromisoformat(tick).timestamp() * 1000) if tick else 0
-    start = Start(process.machine.name, cluster.wall_ms(), tick_ms, job.exit_code)
+    start = Start(process.machine.name, cluster.wall_ms(), tick_ms, job.exit_code, process)
     job.starts.append(start)
     sys.stdout.write(job.output)
     sleep(job.duration_s)
@@ -169,7 +171,7 @@ def _run_daemon(name: str) -> int:
     daemon = cluster.daemon(name)
     daemon.overlaps += bool(daemon.node)
     daemon.copies.append(process)
-    daemon.starts.append(Start(process.machine.name, cluster.wall_ms(), 0, 0))
+    daemon.starts.append(Start(process.machine.name, cluster.wall_ms(), 0, 0, process))
     process.handle_signal(signal.SIGTERM, terminated.set)
     run_s = 0
     while not wait_for_any([], [terminated], timeout_s=1):

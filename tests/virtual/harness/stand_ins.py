@@ -156,7 +156,7 @@ replaces(isolation, "map_isolated")(lambda function, items, **_limits: map(funct
 
 
 class _JobRunner:
-    """Runs a claimed job in the virtual shell. It ends at once if it is stopped."""
+    """Runs a claimed job in the virtual shell. It ends at once if it is stopped, or on SIGTERM."""
 
     termination_requested = False
 
@@ -165,6 +165,7 @@ class _JobRunner:
 
     def run(self, argv, environment, _signals=None) -> foreground.JobExitStatus:
         job = shell.start(argv, environment)
+        current_process().handle_signal(signal.SIGTERM, partial(self._terminate, job))
         while job.is_running:
             descriptor = self._connection.maintain()
             left_ms = (self._policy.ends_by_ns - clock.now_ns()) / MILLISECOND_NS
@@ -173,7 +174,15 @@ class _JobRunner:
                 reason = REASON_TIME_LIMIT if left_ms <= 0 else supervisor.REASON_STOP_REQUEST
                 return foreground.JobExitStatus(signal.SIGTERM, reason)
             wait_readable(descriptor, min(left_ms, self._connection.poll_timeout_ms) / SECOND_MS, job)
-        return foreground.JobExitStatus(job.result << 8, "")
+        result = foreground.JobExitStatus(
+            signal.SIGTERM if self.termination_requested else job.result << 8, ""
+        )
+        result.got_sigterm = self.termination_requested
+        return result
+
+    def _terminate(self, job) -> None:
+        self.termination_requested = job.is_running
+        job.kill_tree()
 
     def has_survivors(self) -> bool:
         return False
