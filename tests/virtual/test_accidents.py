@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.processes import PROJECT
+from tests.virtual.accidents.chain_checker import ChainLimit
 from tests.virtual.accidents.checker import Limit, Rule
 from tests.virtual.accidents.play import (
     TIMINGS,
@@ -305,7 +306,7 @@ def test_checker_detects_a_mutant(cluster, row):
     assert rule in {violation.rule for violation in violations}
 
 
-@pytest.mark.parametrize("limit", Limit, ids=lambda limit: limit.name)
+@pytest.mark.parametrize("limit", [*Limit, *ChainLimit], ids=lambda limit: limit.name)
 def test_each_exception_quotes_the_manual(limit):
     """A limit that is removed there must not go on excusing failures here."""
     assert limit in " ".join((PROJECT / "leader/manual/guide/promises.md").read_text().split())

@@ -1,0 +1,260 @@
+"""What happens to the jobs of `chain_workload.py`. `test_accident_chains.py` plays each row.
+
+A row is a generator that gets the cluster and its leader. After each step, it yields the seconds to wait.
+"""
+
+import signal
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from tests.virtual.accidents.chain_checker import ChainLimit
+from tests.virtual.accidents.chain_workload import DURATIONS_S, guards
+
+STRIKE_TIMES = {
+    "before": "01:55:50",  # no job has been due yet
+    "holding": "01:57:45",  # `dump` runs, and the next leader claims `index`: the lock must work across nodes
+    "queued": "01:58:10",  # `index` waits on the node of `dump`
+    "releasing": "01:58:40.9",  # `dump` is about to succeed
+}
+SHORT_S, MEDIUM_S, LONG_S = 22, 100, 210
+"""An outage that moves the leadership, one that also frees the lock, and one that also allows a rerun."""
+HANG_S = 380
+NOT_REPEATED = ("notify", "billing")
+CHAIN = ("dump", "upload", "notify")
+
+
+@dataclass(frozen=True)
+class ChainRow:
+    """A row of the table, and its outcome."""
+
+    play: Callable[..., Iterator[float]]
+    timings: tuple[str, ...]
+    dump_s: float = DURATIONS_S["dump"]
+    dump_exit_code: int = 0
+    """This and the duration do not apply to a start after the strike."""
+    lost: tuple[str, ...] = ()
+    """The daily jobs that never succeed. All others must."""
+    disabled: tuple[str, ...] = ()
+    limits: tuple[ChainLimit, ...] = ()
+    """The exceptions that it demonstrates. It may need no other."""
+    is_quiet: bool = False
+    """Whether it must send no notification."""
+
+
+CHAIN_ROWS: dict[str, ChainRow] = {}
+
+
+def chain_row(*timings: str, **fields):
+    """Add a row to the table."""
+    return lambda play: CHAIN_ROWS.setdefault(play.__name__, ChainRow(play, timings, **fields))
+
+
+# Machines that go down.
+
+
+@chain_row("holding", "queued", lost=NOT_REPEATED)
+def killed_leader(_cluster, leader):
+    """It never returns."""
+    leader.power_off()
+    yield LONG_S
+
+
+@chain_row("holding", "queued", lost=NOT_REPEATED)
+def rebooted_leader(cluster, leader):
+    """Nobody drains it, so its guards get SIGTERM."""
+    for guard in guards(cluster):
+        if guard in leader.processes:
+            guard.signal(signal.SIGTERM)
+    yield 1
+    leader.shut_down()
+    yield SHORT_S
+    leader.boot()
+
+
+@chain_row("holding", lost=(*CHAIN, "billing"))
+def crash_during_the_rerun(cluster, leader):
+    """The dump takes down each machine that runs it."""
+    leader.power_off()
+    yield SHORT_S
+    leader.boot()
+    yield 0
+    (rerun,) = cluster.wait_for(lambda: cluster.job("dump").starts[2:], within_s=LONG_S)
+    yield 5
+    rerun.process.machine.power_off()
+    yield SHORT_S
+    rerun.process.machine.boot()
+    yield MEDIUM_S
+
+
+@chain_row("holding", "queued", lost=NOT_REPEATED)
+def power_cut(cluster, _leader):
+    """All machines go down, and the Redis servers lose their data."""
+    for machine in cluster.machines:
+        machine.power_off()
+    yield SHORT_S
+    for machine in cluster.machines:
+        machine.boot()
+    yield MEDIUM_S
+
+
+@chain_row("queued")
+def killed_guard(cluster, _leader):
+    """The kernel kills the dump and its guard for lack of memory. `upload` must wait for the rerun."""
+    for guard in guards(cluster, ["dump"]):
+        guard.kill_tree()
+    yield 0
+
+
+# Leaders that fall silent while their commands live on.
+
+
+def _partition(machine, seconds: float) -> Iterator[float]:
+    machine.cut_links()
+    yield seconds
+    machine.repair_links()
+
+
+def _freeze(processes, seconds: float) -> Iterator[float]:
+    for process in processes:
+        process.freeze()
+    yield seconds
+    for process in processes:
+        process.resume()
+
+
+@chain_row("holding", "releasing", is_quiet=True)
+def short_partition(_cluster, leader):
+    """It keeps its lock."""
+    return _partition(leader, SHORT_S)
+
+
+@chain_row("holding", dump_s=200, limits=(ChainLimit.LOST_LOCK,))
+def medium_partition(_cluster, leader):
+    """It loses its lock, and has it again when `index` is next due."""
+    return _partition(leader, MEDIUM_S)
+
+
+@chain_row("holding", "queued", dump_s=300, limits=tuple(ChainLimit))
+def long_partition(_cluster, leader):
+    """The dump gets a second copy. The runs that were only waiting must not start twice."""
+    return _partition(leader, LONG_S)
+
+
+@chain_row("holding", "releasing", is_quiet=True)
+def briefly_frozen_agent(_cluster, leader):
+    """The requests of the waiting guards time out, and reach the agent afterwards."""
+    return _freeze([leader.agent], SHORT_S)
+
+
+@chain_row("queued", limits=tuple(ChainLimit))
+def frozen_leader(_cluster, leader):
+    """Its agent, guards and commands all stand still. Cron is restarted, as the manual says."""
+    leader.cron.stop()
+    yield from _freeze(leader.processes, LONG_S)
+    leader.cron.start()
+
+
+@chain_row("queued", "releasing", is_quiet=True)
+def crashed_agent(_cluster, leader):
+    """The service manager restarts it."""
+    leader.agent.kill()
+    yield 2
+    leader.start_agent()
+
+
+# Routine work.
+
+
+@chain_row("holding", "releasing", is_quiet=True)
+def restarted_agents(cluster, leader):
+    """As after an upgrade of Python."""
+    for machine in (leader, *cluster.followers()):
+        machine.restart_agent()
+        yield 10
+
+
+@chain_row("holding", "queued", is_quiet=True)
+def hand_over(_cluster, leader):
+    """The claimed runs stay on the old leader."""
+    leader.output_of("leader step-down")
+    yield 0
+
+
+@chain_row("holding", "queued", is_quiet=True)
+def drained_reboot(_cluster, leader):
+    """The drain waits for the whole chain."""
+    leader.output_of("leader pause --drain")
+    leader.shut_down()
+    yield SHORT_S
+    leader.boot()
+    leader.resume()
+
+
+# Redis servers. A hand-over first puts the lock's holder and its rival on different nodes.
+
+
+@chain_row("holding", dump_s=260)
+def redis_outage(cluster, leader):
+    """All nodes are silent for over two minutes, and the holder's node is the last to reconnect."""
+    leader.output_of("leader step-down")
+    yield 20
+    for machine in cluster.machines:
+        machine.cut_links()
+    yield 130
+    for machine in cluster.machines:
+        if machine is not leader:
+            machine.repair_links()
+    yield 12
+    leader.repair_links()
+
+
+@chain_row("holding", "queued")
+def redis_data_loss(cluster, leader):
+    """All servers restart empty."""
+    leader.output_of("leader step-down")
+    yield 20
+    for server in cluster.servers:
+        server.start()
+
+
+# Jobs.
+
+
+@chain_row("holding", dump_exit_code=3, lost=CHAIN)
+def failed_parent(_cluster, _leader):
+    """A failure is not repeated."""
+    yield MEDIUM_S
+
+
+@chain_row("holding", dump_s=86_400, lost=CHAIN)
+def hung_parent(_cluster, leader):
+    """The next leader has to report the waits. Then an operator stops the dump."""
+    leader.output_of("leader step-down")
+    yield HANG_S
+    leader.output_of("leader job stop dump")
+
+
+@chain_row("before")
+def hung_holder(cluster, _leader):
+    """`index` hangs with the lock before the chain is due, until an operator ends its process."""
+    cluster.job("index").duration_s = 86_400
+    yield 60
+    cluster.job("index").duration_s = DURATIONS_S["index"]
+    yield HANG_S
+    cluster.job("index").starts[0].process.kill()
+
+
+@chain_row("before", lost=CHAIN, disabled=("dump",))
+def disabled_parent(_cluster, leader):
+    """Its last result is a success, which must not count."""
+    leader.output_of("leader job disable dump")
+    yield MEDIUM_S
+
+
+@chain_row("queued", lost=("upload", "notify"), disabled=("upload",))
+def disabled_waiting_job(cluster, _leader):
+    """Enabling it again does not bring the cancelled run back."""
+    follower = cluster.followers()[0]
+    follower.output_of("leader job disable upload")
+    yield 10
+    follower.output_of("leader job enable upload")
