@@ -18,7 +18,6 @@ QUICK_CASES = (
     "killed_leader:queued",
     "rebooted_leader:holding",
     "short_partition:holding",
-    "redis_data_loss:holding",
     "failed_parent:holding",
     "hung_parent:holding",
 )
@@ -114,6 +113,13 @@ MUTANTS = {
         "if RunState.DONE in states:",
         "if RunState.DONE in states or RunState.FAILED in states:",
     ),
+    "waiting_run_is_never_slow": (
+        ChainRule.UNREPORTED_WAIT,
+        "hung_parent:holding",
+        "leader/problems/slow_runs.py",
+        "if run.state != RunState.RUNNING or ",
+        "if run.state != RunState.RUNNING or ticket.is_waiting or ",
+    ),
     "failed_parent_cancels_quietly": (
         ChainRule.UNREPORTED_LOSS,
         "failed_parent:holding",
@@ -125,8 +131,8 @@ MUTANTS = {
         ChainRule.REPEATED,
         "rebooted_leader:holding",
         "leader/api/job_settings.py",
-        "for setting in JOB_SETTINGS})",
-        "for setting in JOB_SETTINGS} | {RERUN: RERUN.from_options(values) or CATCH_UP.from_options(values)})",
+        "JOB_SETTINGS})",
+        "JOB_SETTINGS} | {RERUN: RERUN.from_options(values) or CATCH_UP.from_options(values)})",
     ),
     "failure_is_repeated": (
         ChainRule.REPEATED,

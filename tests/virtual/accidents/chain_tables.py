@@ -140,6 +140,12 @@ def long_partition(_cluster, leader):
     return _partition(leader, LONG_S)
 
 
+@chain_row("queued", dump_s=850, limits=tuple(ChainLimit))
+def return_of_a_lost_holder(_cluster, leader):
+    """The others end its tickets after ten minutes. Its dump outlasts that, and must regain the lock."""
+    return _partition(leader, 690)
+
+
 @chain_row("holding", "releasing", is_quiet=True)
 def briefly_frozen_agent(_cluster, leader):
     """The requests of the waiting guards time out, and reach the agent afterwards."""
