@@ -99,7 +99,9 @@ def _goal(figure: Figure) -> str:
 
 
 def _prefix(figure: Figure) -> str:
-    return f"{figure.name} " if figure.name in ("p99", "worst", SAME_NODE, OTHER_NODE) else ""
+    return (
+        f"{figure.name} " if figure.name in ("p99", "worst", "slowest probe", SAME_NODE, OTHER_NODE) else ""
+    )
 
 
 def _environments(runs: Sequence[Run]) -> dict[str, list[str]]:

@@ -31,6 +31,11 @@ PACKAGED_GUARDS = (
     "Packaged `leader-once`",
 )
 DAEMON_CRASH, SAME_NODE, OTHER_NODE = "crash of a daemon", "same node", "other node"
+PLAIN_GUARD = "`leader-once` without settings"
+ONE_LOCK = "200 wait for one lock"
+LOCK_ON_TWO_NODES = "200 wait for one lock, on two nodes"
+MANY_LOCKS = "200 wait for 200 locks that another node frees together"
+ONE_PARENT = "200 wait for one parent on another node"
 
 COMPARISONS = (
     PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
