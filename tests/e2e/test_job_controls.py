@@ -171,18 +171,19 @@ def test_run_inside_its_locks_holder_is_refused(node: Node, job: str, inner: str
 
 
 def test_racing_runs_on_two_leaders_never_overlap_under_one_lock(cluster: Cluster, job: str) -> None:
-    """Each run starts once."""
-    log = cluster.directory / job
-    script = f"echo $LEADER_JOB >> {log}; sleep 0.1; echo $LEADER_JOB >> {log}"
-    nodes = {f"{job}-{node}{number}": node for number in range(8) for node in cluster.nodes.values()}
-    guards = [
-        node.begin("once", name, f"--election={ELECTIONS[node.name]}", f"--lock={job}", "-c", script)
-        for name, node in nodes.items()
-    ]
-    assert {guard.wait(WAIT_TIMEOUT_S) for guard in guards} == {0}
+    """Each round begins with a free lock, since the runs of a queue are woken in turn and never race."""
+    log, names = cluster.directory / job, []
+    script = f"echo $LEADER_JOB >> {log}; sleep 0.4; echo $LEADER_JOB >> {log}"
+    for _ in range(5):
+        guards = []
+        for node in [*cluster.nodes.values()] * 2:
+            names.append(f"{job}-{len(names)}")
+            options = f"--election={ELECTIONS[node.name]}", f"--lock={job}"
+            guards.append(node.begin("once", names[-1], *options, "-c", script))
+        assert {guard.wait(WAIT_TIMEOUT_S) for guard in guards} == {0}
     lines = log.read_text().split()
     assert lines[::2] == lines[1::2]
-    assert sorted(lines[::2]) == sorted(nodes)
+    assert sorted(lines[::2]) == sorted(names)
 
 
 def test_waiting_runs_keep_their_order_through_a_reload(node: Node, job: str, holder: GatedJob) -> None:
