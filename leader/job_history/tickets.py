@@ -23,7 +23,7 @@ from leader.records.store import SharedRecordStore
 
 MAX_OPEN_TICKETS, MAX_ENDED_TICKETS = 10, 2
 """For one job on one node. An ended run keeps its ticket for its alert and its rerun."""
-MAX_TICKET_CHARS = 700
+MAX_TICKET_CHARS = 650
 """It leaves room for the settings of newer releases, since a larger record would be deleted."""
 DEFAULTS = RunTicket()._asdict()
 
