@@ -19,7 +19,7 @@ MAX_ENCLOSING_RUNS = 10
 TURN_SYNC_TIMEOUT_S = 8
 """How long the agent may take to confirm a turn with a majority, which needs several round trips."""
 REQUEST_TIMEOUT_NS = (TURN_SYNC_TIMEOUT_S + 2) * SECOND_NS
-POLL_INTERVAL_NS, LONG_POLL_INTERVAL_NS = 2 * SECOND_NS, 10 * SECOND_NS
+RETRY_DELAY_NS, POLL_INTERVAL_NS = 2 * SECOND_NS, 10 * SECOND_NS
 NO_RESPONSE = StopReason("waiting for the agent")
 
 
@@ -32,7 +32,7 @@ class RunTurnClient:
         self._call = call
         self._settings = settings
         self._request_count = 0
-        self._is_long_wait = False
+        self._will_be_woken = False
 
     def job_environment(self) -> dict[str, str]:
         """Return the variables by which a guard inside the command recognizes this run."""
@@ -41,12 +41,12 @@ class RunTurnClient:
 
     def next_poll_ns(self, *, is_connected: bool) -> int:
         """Return when to ask again. A guard without its connection cannot be woken, and must reconnect."""
-        return now_ns() + (LONG_POLL_INTERVAL_NS if self._is_long_wait and is_connected else POLL_INTERVAL_NS)
+        return now_ns() + (POLL_INTERVAL_NS if self._will_be_woken and is_connected else RETRY_DELAY_NS)
 
     def request_turn(self) -> StopReason | None:
         """Return None if the command may start now, or else the reason. Only one with a cause is final."""
         self._request_count += 1
-        self._is_long_wait = False
+        self._will_be_woken = False
         fields = {
             "settings": self._settings.fields,
             "number": self._request_count,
@@ -66,8 +66,6 @@ class RunTurnClient:
             return StopReason(
                 "the running agent is too old to let a run wait: reload it", StopCause.WAIT_REFUSED
             )
-        self._is_long_wait = "leader-long-wait" in headers
-        cause = (
-            "" if "leader-waiting" in headers else headers.get("leader-stop-cause", StopCause.WAIT_REFUSED)
-        )
+        self._will_be_woken = "leader-waiting" in headers
+        cause = "" if self._will_be_woken else headers.get("leader-stop-cause", StopCause.WAIT_REFUSED)
         return StopReason(headers.get("leader-error", f"the agent responded with status {status}"), cause)

@@ -157,7 +157,7 @@ class ClaimedJobRun:
                 # Under cron, the note would cause a mail.
                 if obstacle and obstacle != last_note and (self._call.is_manual or os.isatty(2)):
                     print_error(self._options.program, last_note := obstacle)
-                # The agent writes to the connection when the lock is free, or the run must stop.
+                # The agent writes to the connection when its answer has changed.
                 wake_ns = client.next_poll_ns(is_connected=descriptor >= 0) if obstacle else 0
                 for number in signals.wait(wake_ns, descriptor):
                     if number in TERMINATING_SIGNALS:

@@ -281,7 +281,7 @@ def test_ticket_of_a_long_silent_node_delays_nothing_until_it_returns(cluster):
 
 
 def test_long_queue_passes_its_lock_on_without_delay(cluster):
-    """The guards at its end poll only every ten seconds, so they must be woken."""
+    """The guards poll only every ten seconds, so they must be woken."""
     (work,) = programs(cluster, work=0.1)
     cluster.start(names=ONE_NODE)
     node = cluster.leader()

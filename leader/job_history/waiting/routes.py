@@ -33,8 +33,6 @@ def register_turn_route(
         response = job_error_response(409, obstacle.reason)
         if obstacle.cause:
             return replace(response, headers=(*response.headers, ("Leader-Stop-Cause", obstacle.cause)))
-        if obstacle.is_long:
-            response = with_flag(response, "Leader-Long-Wait")
         return with_flag(response, "Leader-Waiting")
 
     def handle(run: RunRecord, body: JsonRequestBody) -> HttpResponse:

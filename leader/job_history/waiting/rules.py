@@ -26,8 +26,6 @@ class Obstacle(NamedTuple):
     reason: str
     cause: str = ""
     parent: str = ""
-    is_long: bool = False
-    """Whether the guard should ask less often."""
 
 
 REPLACED = Obstacle("another run of the job has replaced it", StopCause.CANCELLED)

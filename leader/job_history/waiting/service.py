@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from leader.api.job_settings import JobSettings
 from leader.api.waiting import TURN_SYNC_TIMEOUT_S
 from leader.base import clock
+from leader.base.durations import SECOND_NS
+from leader.base.fault_log import FaultLog
 from leader.base.immutable import immutable
 from leader.job_history.disables import SWITCH_PATH
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, STOP_REQUEST_SCHEMA, record_key
@@ -32,9 +34,8 @@ from leader.records.store import SharedRecordStore
 
 ABSENCE_LEASES = 2
 """How long a node must be absent to lose its locks. It becomes absent after one lease of silence."""
-FRONT_OF_QUEUE = 10
-"""The runs behind this many others poll less often. They are woken when they are next."""
-POLL_TIMEOUT_S = 30
+RECHECK_INTERVAL_S = 2
+POLL_TIMEOUT_NS = 30 * SECOND_NS
 """How long a guard may fail to ask, as after Ctrl-Z, before later runs pass it."""
 UNDECIDED = Obstacle("waiting for a majority of the Redis servers")
 STOP_REQUESTED = Obstacle("an operator stopped the run", StopCause.STOP_REQUEST)
@@ -66,7 +67,12 @@ class _WaitState:
     parents: ParentWait
     last_request: int = 0
     is_deciding: bool = False
-    poll_timer: asyncio.TimerHandle | None = None
+    asked_at: int = 0
+    recheck: asyncio.TimerHandle | None = None
+
+    def cancel_recheck(self) -> None:
+        if self.recheck:
+            self.recheck.cancel()
 
 
 class RunTurnService:
@@ -90,12 +96,14 @@ class RunTurnService:
         self._forecast = forecast
         self._silent_for_ns = silent_for_ns
         self._max_absence_ns = ABSENCE_LEASES * lease_ns
+        self._faults = FaultLog("the waiting run of job %s cannot be checked")
         self._waits: dict[str, _WaitState] = {}
         self._tickets.queue_listeners.append(self._wake_next_run)
         self._tickets.end_listeners.append(self._forget)
 
     def _forget(self, nonce: str) -> None:
-        self._waits.pop(nonce, None)
+        if wait := self._waits.pop(nonce, None):
+            wait.cancel_recheck()
 
     async def decide(self, request: TurnRequest) -> Obstacle | None:
         """Return why a run may not start now, or None once it has its turn."""
@@ -114,23 +122,40 @@ class RunTurnService:
         if wait.is_deciding or request.number <= wait.last_request:
             return UNDECIDED
         wait.last_request, wait.is_deciding = request.number, True
-        if wait.poll_timer:
-            wait.poll_timer.cancel()
-        wait.poll_timer = asyncio.get_running_loop().call_later(POLL_TIMEOUT_S, self._leave_queue, key, run)
+        wait.asked_at = clock.now_ns()
+        wait.cancel_recheck()
         try:
-            return self._check_parents(request, run, wait.parents) or await self._take_turn(request, run)
+            self._tickets.open(request.run, request.settings, is_waiting=True)
+            obstacle = self._check_parents(request, run, wait.parents) or await self._take_turn(request, run)
         finally:
             wait.is_deciding = False
+        if obstacle and not obstacle.cause:
+            self._schedule_recheck(request, run, wait)
+        return obstacle
 
-    def _leave_queue(self, key: JobKey, run: JobHistoryEntry) -> None:
-        """Keep a suspended guard from blocking a free lock. Its next request restores its place."""
-        if self._tickets.get(key, run).stage == RunStage.QUEUED:
-            self._tickets.set_stage(key, run, RunStage.AWAITING_PARENTS)
+    def _schedule_recheck(self, request: TurnRequest, run: JobHistoryEntry, wait: _WaitState) -> None:
+        loop = asyncio.get_running_loop()
+        wait.recheck = loop.call_later(RECHECK_INTERVAL_S, self._recheck, request, run, wait)
+
+    def _recheck(self, request: TurnRequest, run: JobHistoryEntry, wait: _WaitState) -> None:
+        """Wake a guard if its answer has changed. Frequent polls of all guards would overload the agent."""
+        with self._faults.contain(request.run.job):
+            if clock.now_ns() - wait.asked_at > POLL_TIMEOUT_NS:
+                # A suspended guard must not block a free lock. Its next request restores its place.
+                if self._tickets.get(request.key, run).stage == RunStage.QUEUED:
+                    self._tickets.set_stage(request.key, run, RunStage.AWAITING_PARENTS)
+                return
+            obstacle = self._check_parents(request, run, wait.parents)
+            # A run whose parents have just succeeded must ask, in order to join the queue.
+            if obstacle is None and self._tickets.get(request.key, run).stage == RunStage.QUEUED:
+                obstacle = self._check_run(request) or self._check_lock(request, run)
+            if obstacle is None or obstacle.cause:
+                self._control.wake_guard(request.key, run.nonce)
+            self._schedule_recheck(request, run, wait)
 
     def _check_parents(
         self, request: TurnRequest, run: JobHistoryEntry, parents: ParentWait
     ) -> Obstacle | None:
-        self._tickets.open(request.run, request.settings, is_waiting=True)
         if not self._history.is_current:
             parents.reset_timeouts()
             return UNDECIDED
@@ -192,9 +217,7 @@ class RunTurnService:
         if rival := self._find_rival(ticket):
             if rival.ticket.nonce in request.enclosing_runs:
                 return NESTED
-            front = self._tickets.queue(ticket.lock)[:FRONT_OF_QUEUE]
-            is_far_back = len(front) == FRONT_OF_QUEUE and all(it.ticket.nonce != run.nonce for it in front)
-            return Obstacle(f"waiting for {rival.key[0]} on {rival.node}", is_long=is_far_back)
+            return Obstacle(f"waiting for {rival.key[0]} on {rival.node}")
         # The job's previous run may have started before its line got the lock, or on an older agent.
         for other in self._history.get(request.key).running:
             its_ticket = self._tickets.get(request.key, other)
