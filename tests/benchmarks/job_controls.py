@@ -33,10 +33,11 @@ from leader.api.waiting import RunTurnClient
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import now_ns
 from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_NS
+from leader.job_history.store import OWN_WRITE_DELAY_S
 from leader.model.gap import DEFAULT_GAP_MS
 from tests.benchmarks.meter import cpu_ns
 from tests.benchmarks.pairs import ratio_figures
-from tests.benchmarks.previous_release import create_cluster, install_versions, measure_first_run
+from tests.benchmarks.previous_release import Sample, create_cluster, install_versions, measure_first_run
 from tests.benchmarks.published import LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_LOCK, ONE_PARENT, PLAIN_GUARD
 from tests.benchmarks.rows import OWN, Figure, exit_code, print_progress, report_row
 from tests.e2e.released import Release
@@ -49,6 +50,8 @@ from tests.support.polling import until
 BASELINE = "e829f225"
 MAX_RATIO, MAX_START_DELAY_MS, MAX_PROBE_MS = 1.05, 5000, 1000
 WAITERS = 200
+AGENT_NICE = -10
+"""Stands in for the service's `CPUWeight=1000`. Without it, 200 starting jobs keep the agent from the CPU."""
 NODES = "a", "b"
 """Each node is the only candidate of the election with its name."""
 WAIT_S, PROBE_INTERVAL_S, EXIT_TIMEOUT_S = 4, 0.1, 120
@@ -113,7 +116,7 @@ def main() -> int:
     options = parser.parse_args()
     with short_directory() as directory:
         new, old = install_versions(directory, BASELINE)
-        compare_plain_guards((new, old), rounds=15 if options.quick else 100)
+        compare_plain_guards((new, old), rounds=15 if options.quick else 200)
         with full_cluster(new) as cluster:
             for case in CASES:
                 measure_case(cluster, case, options.batch)
@@ -126,7 +129,7 @@ def compare_plain_guards(versions: Sequence[Release], rounds: int) -> None:
         clusters = [create_cluster(stack, version) for version in versions]
         leaders = [cluster.settle() for cluster in clusters]
         orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first
-        samples = [[measure_first_run(node) for node in leaders[::order]][::order] for order in orders]
+        samples = [[measure_idle_run(node) for node in leaders[::order]][::order] for order in orders]
     pairs = [(new.wall_s * 1000, old.wall_s * 1000) for new, old in samples]
     figures = (
         Figure("time", median(new for new, _ in pairs), "ms"),
@@ -134,6 +137,12 @@ def compare_plain_guards(versions: Sequence[Release], rounds: int) -> None:
         Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in samples), "times"),
     )
     report_row(PLAIN_GUARD, OWN, figures, f"medians of {rounds} rounds; commit {BASELINE}")
+
+
+def measure_idle_run(node: Node) -> Sample:
+    """Measure a run after the delayed write of the previous one, which may be the other version's."""
+    time.sleep(OWN_WRITE_DELAY_S)
+    return measure_first_run(node)
 
 
 @contextmanager
@@ -153,6 +162,7 @@ def full_cluster(version: Release) -> Iterator[Cluster]:
             node.program = version.command
             install_crontab(node, f"SHELL={node.program[0]}-once\n{lines}")
             node.start()
+            os.setpriority(os.PRIO_PROCESS, node.pid, AGENT_NICE)
         for name in NODES:
             assert len(inventory_of(cluster.wait_for_leader(name))["lines"]) == MAX_LINES
         jobs.remove(PARENT)  # after a success, its children would not wait

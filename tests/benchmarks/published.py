@@ -199,6 +199,21 @@ OTHERS = (
         )
         for case in ("`leader top`", "the page")
     ),
+    PublishedRow(
+        f"Time of {PLAIN_GUARD}, against the last commit without chains and locks",
+        "job-controls",
+        PLAIN_GUARD,
+        ("time", "time ratio"),
+    ),
+    *(
+        PublishedRow(
+            f"Delay of a start with 2,000 jobs, of which {case}",
+            "job-controls",
+            case,
+            ("p50", "worst", "slowest probe"),
+        )
+        for case in (ONE_LOCK, LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_PARENT)
+    ),
     PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
     PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
     PublishedRow(
