@@ -67,11 +67,13 @@ def test_unread_log_lines_are_queued_and_overflow_is_counted(
 ) -> None:
     """Queued lines arrive in order, with the number of lost lines in their place."""
     monkeypatch.setattr(log_writer, "MAX_QUEUED_BYTES", 6)
+    monkeypatch.setattr(log_writer, "BLOCKED_AFTER_NS", WAIT_TIMEOUT_S * SECOND_NS)
     pipe.fill()
     writer = BackgroundLogWriter(pipe.inlet.fileno, format_warning)
     for number in range(8):
         writer.write(b"%d\n" % number)
     assert pipe.lines(4) == [b"0", b"1", b"2", b"5 lines were lost"]
+    writer.finish()  # a line can be read before it has left the queue
     writer.write(b"8\n")
     assert pipe.lines(1) == [b"8"]
 
