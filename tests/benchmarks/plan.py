@@ -106,7 +106,7 @@ PLAN: tuple[Group, ...] = (
     (Step("jobs", "", (), ("--times", "5"), 0.7, 0.5),),
     (Step("run_log", "", (), ("--quick",), 14.0, 2.5),),
     (Step("screens", "", (), ("--quick",), 12.0, 6.0),),
-    (Step("job_controls", "", (), ("--quick",), 3.5, 3.0),),
+    (Step("job_controls", "", (), ("--quick",), 5.5, 3.0),),
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
     (Step("ticks", "", (), ("--ticks", "12"), 6.6, 1.3),),
