@@ -53,7 +53,7 @@ from leader.problems.verdict import NagiosCheckSeverity, Verdict, count_problems
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.setup.redis_server import runs_servers
 from leader.setup.services import has_systemd_units
-from leader.tui.formatting import cell
+from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.safeguards import summarize_states
 from leader.tui.table import OutputPart, StyledText
 from leader.tui.verdict import SEVERITY_COLOURS, verdict_lines
@@ -76,7 +76,11 @@ NUMBERED = {
     FindingSeverity.WARNING: ("warning", "warnings"),
     FindingSeverity.INFO: ("note", "notes"),
 }
-STYLES = {FindingSeverity.CRITICAL: "red", FindingSeverity.WARNING: "yellow", FindingSeverity.INFO: "dim"}
+STYLES = {
+    FindingSeverity.CRITICAL: "bold red",
+    FindingSeverity.WARNING: "bold yellow",
+    FindingSeverity.INFO: NOTE_STYLE,
+}
 
 
 def format_report(
@@ -133,11 +137,12 @@ def _format_notes(notes: Iterable[DoctorFinding]) -> Iterable[OutputPart]:
     by_code: dict[str, list[DoctorFinding]] = {}
     for note in notes:
         if note.code == SAFEGUARD_OFF:
-            yield cell(f"  {note.code}: {note.what}; {note.remedy}")
+            yield cell(f"  {note.code}: {note.what}; {note.remedy}", NOTE_STYLE)
         else:
             by_code.setdefault(note.code, []).append(note)
     for first, *others in by_code.values():
-        yield cell(f"  {first.code}: {first.what}" + (f" (and {len(others)} more)" if others else ""))
+        more = f" (and {len(others)} more)" if others else ""
+        yield cell(f"  {first.code}: {first.what}{more}", NOTE_STYLE)
 
 
 def _count_crontabs(checked: list[str]) -> list[str]:

@@ -25,7 +25,7 @@ from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
 from leader.model.mutes import describe_mutes
 from leader.problems.model import Problem
 from leader.tui.decode import read_job
-from leader.tui.formatting import cell
+from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs, with_labels
 from leader.tui.job_trend import displayed_days, trend_lines
 from leader.tui.jobs import (
@@ -41,7 +41,6 @@ from leader.tui.jobs import (
 )
 from leader.tui.status import section
 from leader.tui.table import OutputPart
-from leader.tui.verdict import REMINDER_STYLE
 
 
 def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
@@ -67,7 +66,7 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     warnings = list(cluster_warnings(report, problems))
     mutes = [mute for mute in annotations.mutes if not name or mute.job in ("", name)]
     if mutes:
-        warnings.append(cell(describe_mutes(mutes, annotations.now_ms), REMINDER_STYLE))
+        warnings.append(cell(describe_mutes(mutes, annotations.now_ms), NOTE_STYLE))
     commands = read_commands(report)
     jobs = with_labels(jobs, job_labels(report, commands))
     parts = (

@@ -1,6 +1,7 @@
 """The verdict's reminders of jobs that no longer run. That may be intended, so it is no problem."""
 
 from leader.base.durations import DAY_MS
+from leader.base.sanitize import name_argument
 from leader.base.steps import Steps
 from leader.job_history.removed_jobs import RemovedJobs
 from leader.job_history.store import JobHistoryStore
@@ -33,10 +34,16 @@ def describe_inactive_jobs(
         removed -= {job for job, _ in history.crontabs.job_keys()}
     sentences = [_describe_switch(switch, sorted(exempt), now_ms)] if switch else []
     if disabled:
-        sentences.append(f"{names_are(sorted(disabled))} disabled indefinitely")
+        sentences.append(f"{names_are(sorted(disabled))} disabled until {_command('enable', disabled)}")
     if removed:
-        sentences.append(f"{list_names(sorted(removed))} left all crontabs in the last 24 hours")
+        ending = f"shown for a day, or until {_command('clear', removed)}"
+        sentences.append(f"{list_names(sorted(removed))} left all crontabs ({ending})")
     return sentences
+
+
+def _command(action: str, jobs: set[str]) -> str:
+    """Return the command that ends a reminder. It takes one job, so several get a placeholder."""
+    return f"`leader job {action} {name_argument(*jobs) if len(jobs) == 1 else 'NAME'}`"
 
 
 def _describe_switch(switch: JobDisableRecord, exempt: list[str], now_ms: int) -> str:

@@ -14,6 +14,8 @@ HOURS_FROM_MS = 48 * HOUR_MS
 
 DEFAULT_ELECTION = "default"
 NO_MAJORITY_CONSEQUENCE = ", so no job can start here"
+NOTE_STYLE = "dim"
+"""For what may be intended, such as a mute or a disabled job. It must not compete with a fault."""
 ROLE_STYLES = {"holder": "bold green", "observer": "dim"}
 
 

@@ -5,7 +5,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from leader.base.durations import SECOND_MS
-from leader.base.sanitize import printable
+from leader.base.sanitize import name_argument, printable
 from leader.base.snapshot import JobView
 from leader.cron.command_labels import DISTINCT_CHARS, JobLabel, JobLabels
 from leader.model.annotations import AnnotationReport
@@ -22,17 +22,17 @@ from leader.model.job_status import (
 from leader.model.stop_causes import CANCELLED_WAIT_CODE
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
 from leader.problems.model import REFUSAL_CODES, Problem
-from leader.tui.formatting import DEFAULT_ELECTION, cell, short_duration
+from leader.tui.formatting import DEFAULT_ELECTION, NOTE_STYLE, cell, short_duration
 from leader.tui.table import EMPTY_VALUE, StyledText, TableColumn
 
 STATE_STYLES = {
     "running": "bold green",
-    "failed": "red",
+    "failed": "bold red",
     "stopped": "yellow",
     "interrupted": "bold red",
     "missed": "bold red",
     "skipped": "yellow",
-    "disabled": "yellow",
+    "disabled": NOTE_STYLE,
     "cancelled": "yellow",
 }
 SKIPPED_STATES = ("skipped", "disabled")
@@ -236,7 +236,7 @@ class JobStatusPresenter(NamedTuple):
         """Return the time until the next run, or why there is none."""
         job = self.status
         if job.disabled:
-            return StyledText("disabled", "bold yellow")
+            return StyledText("disabled", NOTE_STYLE)
         if self.is_missing_on_leader:
             return StyledText("not on leader", "bold red", piped_text="not-on-leader")
         if job.removed:  # on a terminal, the result says so
@@ -298,14 +298,17 @@ class JobStatusPresenter(NamedTuple):
         return f"{self.age(run)} ago" + (f" on {run.node}" if run.node and run.state != "missed" else "")
 
     def describe_disable(self) -> str:
-        """Describe who disabled the job, for how long and why; return "" if it is enabled."""
+        """Describe who disabled the job, until when and why; return "" if it is enabled."""
         disable = self.status.disabled
         if disable is None:
             return ""
-        until = disable.until_ms
-        left = "" if until is None else f" for another {short_duration(max(0, until - self.now_ms))}"
+        if disable.until_ms is None:
+            target = "--all" if disable.is_for_all_jobs else name_argument(self.status.job)
+            period = f"until `leader job enable {target}`"
+        else:
+            period = f"for another {short_duration(max(0, disable.until_ms - self.now_ms))}"
         reason = f": {disable.reason}" if disable.reason else ""
-        return f"disabled by {disable.user} on {disable.node}{left}{reason}"
+        return f"disabled by {disable.user} on {disable.node} {period}{reason}"
 
 
 def describe_state(run: JobRunSummary, waiting_for: Mapping[str, str]) -> str:

@@ -12,7 +12,7 @@ from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, list_names, names_are
-from leader.tui.formatting import cell, format_age, short_duration
+from leader.tui.formatting import NOTE_STYLE, cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
     JobStatusPresenter,
@@ -112,12 +112,12 @@ def job_notes(
         if job.status.disabled and job.status.disabled.is_for_all_jobs:
             disabled_together.setdefault(job.describe_disable(), []).append(job.status.job)
         elif job.status.disabled:
-            yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
-    yield from (cell(f"{names_are(names)} {text}", "yellow") for text, names in disabled_together.items())
+            yield cell(f"{job.status.job} is {job.describe_disable()}", NOTE_STYLE)
+    yield from (cell(f"{names_are(names)} {text}", NOTE_STYLE) for text, names in disabled_together.items())
     if any(job.difference for job in jobs):
-        yield StyledText(f"{DIFFERENCE_MARK} {DIFFERENCE_NOTE}: see leader jobs NAME", "yellow")
+        yield StyledText(f"{DIFFERENCE_MARK} {DIFFERENCE_NOTE}: see leader jobs NAME", NOTE_STYLE)
     if any(job.is_untracked for job in jobs):
-        yield StyledText(UNTRACKED_NOTE, "dim")
+        yield StyledText(UNTRACKED_NOTE, NOTE_STYLE)
 
 
 def unlisted_problem(job: JobStatusPresenter) -> str:
@@ -156,7 +156,7 @@ def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[Outp
         command = commands.get(line, "")
         parts += BLANK, *crontab_line_details(line, command)
         if command and job.difference:
-            parts.append(StyledText("this is the command on this node", "yellow"))
+            parts.append(StyledText("this is the command on this node", NOTE_STYLE))
     return parts
 
 
@@ -166,7 +166,7 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
     if job.problem:
         parts.append(cell(job.problem.message, "bold red"))
     parts += (
-        cell(f"run of {local_time(run.started_ms)}: waiting for {job.waiting_for[run.id]}", "bold yellow")
+        cell(f"run of {local_time(run.started_ms)}: waiting for {job.waiting_for[run.id]}", "yellow")
         for run in job.status.running
         if run.id in job.waiting_for
     )
@@ -175,7 +175,9 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
         parts.append(cell(f"missed run of {due}: {job.forecast.describe()}", "bold yellow"))
     if job.difference:
         groups = job.difference.describe()
-        parts.append(cell(f"its command or settings differ between {groups}", "bold yellow"))
+        parts.append(
+            cell(f"its command or settings differ between {groups}; deploy the same line to all", NOTE_STYLE)
+        )
     return [*parts, *_schedule_lines(job)]
 
 
@@ -183,7 +185,7 @@ def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
     """Describe whether a job is scheduled, its next run and its last success."""
     status, parts = job.status, []
     if status.disabled:
-        parts.append(cell(job.describe_disable(), "bold yellow"))
+        parts.append(cell(job.describe_disable(), NOTE_STYLE))
     if job.is_missing_on_leader:
         parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
     elif job.next_run_ms is not None and not (status.disabled or job.is_user_refused):
@@ -196,7 +198,7 @@ def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
         parts.append(StyledText("no successful run is recorded"))
     if status.removed:
         advice = "" if status.is_hidden or status.disabled else "; leader job clear hides it"
-        parts.append(StyledText(f"its line was removed from all crontabs{advice}"))
+        parts.append(StyledText(f"its line was removed from all crontabs{advice}", NOTE_STYLE))
     if not status.recent:
         parts.append(StyledText(UNTRACKED_NOTE if job.is_untracked else "it has never run"))
     return parts

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from leader.problems.safeguards import SafeguardReport, SafeguardState
-from leader.tui.formatting import cell
+from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.table import StyledText, TableColumn, TableData
 
 STATE_STYLES: dict[str, str] = {SafeguardState.ON: "green", SafeguardState.OFF: "yellow"}
@@ -25,9 +25,9 @@ def brief_safeguard_lines(report: SafeguardReport) -> list[StyledText]:
 
 
 def _off_lines(report: SafeguardReport) -> list[StyledText]:
-    style = STATE_STYLES[SafeguardState.OFF]
     return [
-        cell(safeguard.describe_with_remedy(), style) for safeguard in report.with_state(SafeguardState.OFF)
+        cell(safeguard.describe_with_remedy(), NOTE_STYLE)
+        for safeguard in report.with_state(SafeguardState.OFF)
     ]
 
 

@@ -61,7 +61,7 @@ def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
     lines = []
     if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
         lines.append(
-            cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "bold yellow")
+            cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "yellow")
         )
     if view.other_clusters:
         others = ", ".join(view.other_clusters)
@@ -69,7 +69,7 @@ def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
             cell(
                 f"this node is alone in cluster {view.cluster}, and its Redis servers also serve {others}: "
                 "if they belong together, set the same cluster name on every node",
-                "bold yellow",
+                "yellow",
             )
         )
     return lines

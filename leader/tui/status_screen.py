@@ -8,7 +8,7 @@ from leader.problems.kinds import ProblemKind
 from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
-from leader.tui.formatting import cell, election_suffix, format_age
+from leader.tui.formatting import NOTE_STYLE, cell, election_suffix, format_age
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
 from leader.tui.local_time import time_cell
@@ -25,7 +25,7 @@ from leader.tui.status import (
     status_report,
 )
 from leader.tui.table import OutputPart, StyledText
-from leader.tui.verdict import REMINDER_STYLE, describe_problem, verdict_lines, verdict_messages
+from leader.tui.verdict import describe_problem, verdict_lines, verdict_messages
 
 MIN_JOB_ROWS, MAX_JOB_ROWS = 4, 10
 """The job table shrinks as the list of problems grows, so that the verdict does not scroll away."""
@@ -67,7 +67,7 @@ def piped_status(
     if verdict.is_pending:
         lines.append(cell(verdict.summary))
     if verdict.reminders:
-        lines.append(cell(verdict.reminders, REMINDER_STYLE))
+        lines.append(cell(verdict.reminders, NOTE_STYLE))
     lines += _drain_lines(verdict)
     if safeguards is not None:
         lines += safeguard_lines(safeguards)
@@ -83,7 +83,7 @@ def _name(view: ClusterStatusView, node: str) -> str:
 
 
 def _drain_lines(verdict: Verdict) -> list[StyledText]:
-    return [cell(verdict.drain, "bold yellow")] if verdict.drain else []
+    return [cell(verdict.drain, NOTE_STYLE)] if verdict.drain else []
 
 
 def _leader_lines(view: ClusterStatusView) -> Iterator[StyledText]:

@@ -12,6 +12,7 @@ from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
 from leader.tui.formatting import (
     DEFAULT_ELECTION,
     NO_MAJORITY_CONSEQUENCE,
+    NOTE_STYLE,
     cell,
     format_age,
     has_only_default,
@@ -19,7 +20,7 @@ from leader.tui.formatting import (
 from leader.tui.local_time import with_local_times
 from leader.tui.table import StyledText
 
-REMINDER_STYLE = "bold yellow"
+REMINDER_STYLE = NOTE_STYLE
 
 
 SEVERITY_COLOURS = {
@@ -37,6 +38,12 @@ class VerdictMessage(NamedTuple):
     text: str
     command: str = ""
     problem: Problem | None = None
+
+    @property
+    def style(self) -> str:
+        """The colour of the severity, in bold unless the problem is over."""
+        colour = SEVERITY_COLOURS[self.severity]
+        return f"bold {colour}" if self.problem and not self.problem.properties.is_past else colour
 
     def terminal_text(self, view: ClusterStatusView) -> str:
         """Return the sentence with local times, and without the name of the only election."""
@@ -72,13 +79,12 @@ def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[
     """Yield the first lines of a command's output: the headline, the problems and any reminders."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
     for message in verdict_messages(verdict):
-        severity, text, command, _ = message
-        yield StyledText(f"- {message.terminal_text(verdict.view)}", SEVERITY_COLOURS[severity], f"- {text}")
+        yield StyledText(f"- {message.terminal_text(verdict.view)}", message.style, f"- {message.text}")
         # Only the doctor shows commands, and it has already run the checks of these two.
-        if with_commands and command not in ("", "leader doctor", "leader status"):
-            yield StyledText(f"      do:  {command}")
+        if with_commands and message.command not in ("", "leader doctor", "leader status"):
+            yield StyledText(f"      do:  {message.command}")
     if verdict.reminders:
-        yield cell(verdict.reminders, REMINDER_STYLE)
+        yield cell(verdict.reminders, NOTE_STYLE)
 
 
 def describe_problem(problem: Problem, now_ms: int) -> str:

@@ -13,8 +13,8 @@ def test_job_is_mentioned_while_it_is_disabled_without_an_end(cluster):
     node.output_of("leader job disable rare --for 1h")
     assert "rare" not in health(node)
     node.output_of("leader job disable rare")
-    assert "; rare is disabled indefinitely |" in node.output_of("leader health")
-    assert "rare is disabled indefinitely" in node.run("leader doctor").output
+    assert "; rare is disabled until `leader job enable rare` |" in node.output_of("leader health")
+    assert "rare is disabled until `leader job enable rare`" in node.run("leader doctor").output
     node.output_of("leader job enable rare")
     assert "rare" not in health(node)
 
@@ -32,7 +32,8 @@ def test_named_job_is_mentioned_for_a_day_after_its_removal(cluster):
     assert "; billing, db-statistics left all crontabs" in node.output_of("leader health")
     node.output_of("leader job clear billing")
     node.step_clock(DAY_S - 600)
-    assert "; db-statistics left all crontabs" in health(node)
+    ending = "shown for a day, or until `leader job clear db-statistics`"
+    assert f"; db-statistics left all crontabs ({ending})" in health(node)
     node.step_clock(600)
     assert "db-statistics" not in health(node)
 

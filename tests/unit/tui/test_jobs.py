@@ -299,4 +299,7 @@ def test_jobs_that_were_disabled_together_share_one_note() -> None:
     disable = JobDisableRecord(0, None, "migration", f"root{ALL_JOBS_MARK}", "web-1")
     report = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=name, disabled=disable) for name in "abcde"))
     (note,) = job_notes(summarize_jobs(report))
-    assert note.text == "a, b, c and 2 more are disabled by root (--all) on web-1: migration"
+    assert (
+        note.text
+        == "a, b, c and 2 more are disabled by root (--all) on web-1 until `leader job enable --all`: migration"
+    )
