@@ -1,5 +1,6 @@
 """The verdict with which `leader health`, `status`, `doctor`, `top` and the web page begin."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from enum import IntEnum
 
@@ -7,7 +8,7 @@ from leader.base.immutable import immutable
 from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
-from leader.problems.kinds import CRITICAL, ProblemKind
+from leader.problems.kinds import CRITICAL, DOCTOR, ProblemKind
 from leader.problems.model import Problem, ProblemReport, list_names
 
 PENDING_MESSAGE = "no verdict yet: the agent has just started or reloaded"
@@ -49,8 +50,8 @@ class Verdict:
 
     @property
     def folded_problems(self) -> list[Problem]:
-        """The problems for a screen. The lost runs of all recovered jobs are one, which comes last."""
-        problems = self.problems
+        """The problems for a screen. A lost majority is one, and so are all lost runs, which come last."""
+        problems = fold_lost_majority(self.problems)
         lost = [problem for problem in problems if problem.kind == ProblemKind.LOST_RUNS]
         others = [problem for problem in problems if problem.kind != ProblemKind.LOST_RUNS]
         return [*others, _fold_lost_runs(lost)] if len(lost) > 1 else [*others, *lost]
@@ -79,6 +80,21 @@ class Verdict:
         elections = tuple(entry for entry in self.view.elections if election in ("", entry.election))
         view = replace(self.view, elections=elections)
         return replace(self, view=view, report=self.report.for_election(election))
+
+
+def fold_lost_majority(problems: Sequence[Problem]) -> list[Problem]:
+    """Combine a lost majority with its cause and its consequence: failed servers and missing leaders."""
+    outage = next((problem for problem in problems if problem.kind == ProblemKind.NO_MAJORITY), None)
+    if outage is None:
+        return list(problems)
+    # This node cannot tell a dead server from a broken network, so the advice fits both.
+    if servers := [problem.subject for problem in problems if problem.kind == ProblemKind.SERVER_DOWN]:
+        advice = (
+            f"restore access to Redis {'server' if len(servers) == 1 else 'servers'} {list_names(servers)}"
+        )
+        outage = replace(outage, fault="no majority", advice=advice, command=DOCTOR)
+    folded = ProblemKind.NO_MAJORITY, ProblemKind.SERVER_DOWN, ProblemKind.NO_LEADER
+    return [outage, *(problem for problem in problems if problem.kind not in folded)]
 
 
 def _fold_lost_runs(problems: list[Problem]) -> Problem:

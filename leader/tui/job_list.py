@@ -77,6 +77,8 @@ class JobStatusPresenter(NamedTuple):
     waits: JobWaits | None = None
     label: JobLabel | None = None
     """For a job with a generated name, its shortened command or else its location."""
+    is_in_outage: bool = False
+    """Whether this node sees no majority, or no leader of the job's election."""
 
     @property
     def is_refused(self) -> bool:
@@ -243,7 +245,11 @@ class JobStatusPresenter(NamedTuple):
             return StyledText(EMPTY_VALUE, piped_text="removed")
         if (next_run_ms := self.next_run_ms) is None or self.is_user_refused:
             return cell("")
-        return StyledText(prefix + short_duration(max(SECOND_MS, next_run_ms - self.now_ms)))
+        countdown = prefix + short_duration(max(SECOND_MS, next_run_ms - self.now_ms))
+        # A countdown would promise a start. But a node that is cut off cannot rule one out either.
+        return (
+            StyledText("unknown", "dim", piped_text=countdown) if self.is_in_outage else StyledText(countdown)
+        )
 
     def elapsed_ms(self, run: JobRunSummary) -> int:
         """Return the time since a run started, or zero if clock skew puts the start in the future."""
@@ -384,7 +390,10 @@ def summarize_jobs(
     """
     by_job, invalid_lines, refused_users, broken_files = {}, {}, {}, {}
     leaders, annotations = scanned_leaders or {}, annotations or AnnotationReport()
+    outages = set()  # by election; a lost majority has none, and affects all
     for problem in problems:
+        if problem.properties.is_outage:
+            outages.add(problem.election)
         by_job[problem.job, problem.election] = problem
         if problem.subject.startswith(REFUSAL_CODES):
             invalid_lines[problem.location] = problem
@@ -419,6 +428,7 @@ def summarize_jobs(
             forecasts.get((job.job, job.election)),
             differences.get((job.job, job.election)),
             waits.get((job.job, job.election)),
+            is_in_outage="" in outages or job.election in outages,
         )
         for job in report.jobs
         if with_hidden or not job.is_hidden

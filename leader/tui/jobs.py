@@ -12,6 +12,7 @@ from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, list_names, names_are
+from leader.problems.verdict import fold_lost_majority
 from leader.tui.formatting import NOTE_STYLE, cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
@@ -135,9 +136,9 @@ def unlisted_problem(job: JobStatusPresenter) -> str:
     return f"{problem.message}; {problem.forecast}" if problem.forecast else problem.message
 
 
-def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:
+def cluster_warnings(report: JobStatusReport, problems: Sequence[Problem]) -> Iterator[StyledText]:
     """Yield warnings about problems of the whole cluster, as opposed to those of a single job."""
-    for problem in problems:
+    for problem in fold_lost_majority(problems):
         if not problem.job and problem.properties.is_in_job_list:
             yield time_cell(describe_problem(problem, report.now_ms), "bold red")
     if not report.synced:
@@ -188,7 +189,7 @@ def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
         parts.append(cell(job.describe_disable(), NOTE_STYLE))
     if job.is_missing_on_leader:
         parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
-    elif job.next_run_ms is not None and not (status.disabled or job.is_user_refused):
+    elif job.next_run_ms is not None and not (status.disabled or job.is_user_refused or job.is_in_outage):
         parts.append(StyledText(f"next run {job.next_run().text}, at {local_time(job.next_run_ms)}"))
     if (success_ms := status.last_success_ms) is not None:
         age = format_age(max(0, job.now_ms - success_ms))

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from leader.base.plurals import format_server_share
 from leader.base.snapshot import ClusterStatusView, NodeView
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import ProblemKind
@@ -43,9 +44,13 @@ def terminal_status(
     if verdict.is_pending:
         return [*verdict_lines(verdict), footer]
     cluster: list[OutputPart] = []
-    # Without a majority every other node looks silent, and the verdict already counts the servers.
     if view.tolerates >= 0:
         cluster += *_node_lines(view), cell(describe_servers(view))
+    else:  # every other node looks silent
+        share = format_server_share(
+            sum(each.votes for each in view.instances), len(view.instances), "respond"
+        )
+        cluster.append(cell(f"{share}; this node needs {-view.tolerates} more"))
     cluster += cluster_notes(view)
     if safeguards is not None:
         cluster += brief_safeguard_lines(safeguards)

@@ -1,6 +1,7 @@
 """The sentences and colours in which the screens show a verdict."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
 
@@ -38,6 +39,8 @@ class VerdictMessage(NamedTuple):
     text: str
     command: str = ""
     problem: Problem | None = None
+    details: tuple[str, ...] = ()
+    """For a lost majority, why each Redis server has no vote."""
 
     @property
     def style(self) -> str:
@@ -58,7 +61,7 @@ def verdict_messages(
 ) -> list[VerdictMessage]:
     """Describe the problems. Those of one kind beyond `max_per_kind` are only counted.
 
-    Without `fold`, each recovered job with lost runs keeps its own message.
+    Without `fold`, each problem that `Verdict.folded_problems` combines keeps its own message.
     """
     messages = []
     shown = verdict.folded_problems if fold else verdict.problems
@@ -68,11 +71,16 @@ def verdict_messages(
         for problem in listed:
             command = "" if problem.properties.shows_command else printable(problem.command)
             text = describe_problem(problem, verdict.report.now_ms)
-            messages.append(VerdictMessage(severity_of(problem), text, command, problem))
+            details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
+            messages.append(VerdictMessage(severity_of(problem), text, command, problem, details))
         if more := len(problems) - len(listed):
             label = "failing" if kind == ProblemKind.FAILED else f"({printable(kind)})"
             messages.append(VerdictMessage(severity_of(problems[-1]), f"{more} more {label}"))
     return list({message.text: message for message in messages}.values())
+
+
+def _server_faults(verdict: Verdict) -> tuple[str, ...]:
+    return tuple(printable(each.message) for each in verdict.problems if each.kind == ProblemKind.SERVER_DOWN)
 
 
 def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[StyledText]:
@@ -80,6 +88,7 @@ def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
     for message in verdict_messages(verdict):
         yield StyledText(f"- {message.terminal_text(verdict.view)}", message.style, f"- {message.text}")
+        yield from (StyledText(f"  {detail}") for detail in message.details)
         # Only the doctor shows commands, and it has already run the checks of these two.
         if with_commands and message.command not in ("", "leader doctor", "leader status"):
             yield StyledText(f"      do:  {message.command}")
@@ -93,15 +102,16 @@ def describe_problem(problem: Problem, now_ms: int) -> str:
     notes = "; ".join(filter(None, (problem.location, problem.forecast)))
     location = f" ({notes})" if notes else ""
     command = f" ({problem.command})" if problem.command and problem.properties.shows_command else ""
-    message = problem.message + (NO_MAJORITY_CONSEQUENCE if problem.kind == ProblemKind.NO_MAJORITY else "")
-    return printable(f"{'job ' if problem.job else ''}{message}{age}{location}{command}")
+    if problem.kind == ProblemKind.NO_MAJORITY:
+        problem = replace(problem, fault=problem.fault + NO_MAJORITY_CONSEQUENCE)
+    return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}{command}")
 
 
 def verdict_sentences(verdict: Verdict, *, is_terminal: bool = False) -> list[str]:
     """Describe the problems or, if there are none, the leaders and the Redis servers."""
     view = verdict.view
     if verdict.severity is not NagiosCheckSeverity.OK:
-        # A monitoring system may search for one job's lost runs, so only a terminal gets them folded.
+        # A monitoring system may search for one job or server, so only a terminal gets the problems folded.
         messages = verdict_messages(verdict, fold=is_terminal)
         return [message.terminal_text(view) if is_terminal else message.text for message in messages]
     names_election = not (is_terminal and has_only_default(view.elections))
