@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
+from itertools import pairwise
+from os.path import commonprefix
 from typing import NamedTuple
 
 from leader.base.durations import SECOND_MS
@@ -42,6 +44,8 @@ RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
 DIFFERENCE_MARK = "*"
 MAX_STATE_CHARS = 28
 """A longer "waiting for JOB" is shortened in tables."""
+MIN_DIFFERING_CHARS = 8
+"""About one word of a label."""
 LONG_RUN_MS = 5 * SECOND_MS
 """A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
 
@@ -350,11 +354,27 @@ def labelled_name(name: StyledText, label: JobLabel | None) -> StyledText:
     return StyledText(text, narrow_text=narrow)
 
 
-def name_column(names: Iterable[StyledText], min_width: int) -> TableColumn:
-    """Return a column for these results of `labelled_name`, wide enough to tell their labels apart."""
-    parts = (name.narrow_text.partition("  ") for name in names)
-    widths = [len(name + gap + label[: DISTINCT_CHARS + 1]) for name, gap, label in parts]
-    return TableColumn("JOB", min_width=max([min_width, *widths]))
+def name_column(names: Iterable[StyledText], min_width: int, preferred_rank: int = 5) -> TableColumn:
+    """Return a column for these results of `labelled_name`. A chosen name may be cut to `min_width`.
+
+    A label is cut before a column up to `preferred_rank` is dropped, or one long command would cost every
+    row its duration and schedule. But only their labels tell the jobs of one program apart, such as ten that
+    are called `php-` and a digest. Those keep the characters up to their difference, and a few more.
+    """
+    required, preferred, labelled = [1], [min_width], []
+    for text, narrow_text in {(name.text, name.narrow_text) for name in names}:
+        name, gap, label = narrow_text.partition("  ")
+        required.append(len(name + gap) or min(len(text), min_width))
+        if label:
+            preferred.append(len(name + gap + label[: DISTINCT_CHARS + 1]))
+            labelled.append((name.rpartition("-")[0], label, len(name + gap)))
+    for (program, label, start), (next_program, next_label, _) in pairwise(sorted(labelled)):
+        if program == next_program:
+            common = commonprefix([label, next_label])  # noqa: RUF071 - these are no paths
+            required.append(start + min(len(common) + MIN_DIFFERING_CHARS, DISTINCT_CHARS) + 1)
+    return TableColumn(
+        "JOB", min_width=max(required), preferred_width=max(preferred), preferred_rank=preferred_rank
+    )
 
 
 def with_labels(jobs: Iterable[JobStatusPresenter], labels: JobLabels) -> list[JobStatusPresenter]:

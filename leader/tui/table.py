@@ -44,6 +44,8 @@ class TableColumn:
         is_note: Whether the text may move below its row. Only for the last column.
         piped_title: The header in piped output, if scripts expect a different one.
         implied_value: A terminal leaves the column out if it has no other value.
+        preferred_width: A width above `min_width`, for which columns beyond `preferred_rank` are dropped.
+        preferred_rank: The highest rank that matters more than `preferred_width`.
     """
 
     title: str
@@ -52,6 +54,8 @@ class TableColumn:
     is_note: bool = False
     piped_title: str = ""
     implied_value: str = ""
+    preferred_width: int = 0
+    preferred_rank: int = 0
 
     def is_needed(self, texts: set[str]) -> bool:
         """Return whether the column is required, or says something with these texts in its cells."""

@@ -82,7 +82,14 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
     }
     min_widths = dict(widths)
     for index in sorted(widths, key=lambda index: -columns[index].rank):
-        if columns[index].rank and _total(widths.values()) > width:
+        rank = columns[index].rank
+        needed = [
+            max(size, min(full[kept], columns[kept].preferred_width))
+            if rank > columns[kept].preferred_rank
+            else size
+            for kept, size in widths.items()
+        ]
+        if rank and _total(needed) > width:
             del widths[index]
     for index in sorted(min_widths, key=lambda index: columns[index].rank):  # a narrower one may still fit
         if index not in widths and _total([*(full[kept] for kept in widths), full[index]]) <= width:
