@@ -32,7 +32,7 @@ BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
 UNTRACKED_NOTE = "the results of is-leader lines are unknown: leader-once records them"
 DIFFERENCE_NOTE = "its command differs between nodes"
 RUN_COLUMNS = (
-    TableColumn("STATE"),
+    TableColumn("RESULT", piped_title="STATE"),
     TableColumn("NODE", min_width=8),
     TableColumn("AGO"),
     TableColumn("TOOK", rank=2),

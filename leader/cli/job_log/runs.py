@@ -15,7 +15,7 @@ from leader.jobs.line_name import looks_generated
 from leader.jobs.options import parse_arguments
 from leader.model.inventory import CronGuardCommand
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
-from leader.tui.logged_runs import listing_notes, logged_run_table
+from leader.tui.logged_runs import listing_notes, log_start_ms, logged_run_table
 
 MAX_LIMIT = 500_000
 """All that a log can hold."""
@@ -73,7 +73,7 @@ def show_runs(
     if as_json:
         show_json(asdict(listing))
         return
-    notes = list(listing_notes(listing))
+    notes = list(listing_notes(listing, may_predate_log=_may_predate_log(agent, job, filters, listing)))
     if not listing.runs:
         print_note(_untracked_job_note(agent, job) or "; ".join(["no logged run matches", *notes]))
         return
@@ -84,6 +84,19 @@ def show_runs(
         print_note(note)
     if listing.next_cursor:
         print_note("older runs are not shown: raise --limit, or use --limit 0 for all")
+
+
+def _may_predate_log(
+    agent: AgentClientBase, job: str, filters: dict[str, object], listing: RunListing
+) -> bool:
+    """Return whether a filtered listing may lack runs from before the log's beginning."""
+    start_ms = log_start_ms(listing)
+    if not start_ms or not any(filters.values()):
+        return False
+    until_ms = filters.get("until_ms")
+    if isinstance(until_ms, int) and until_ms <= start_ms:  # the log knows nothing about that day
+        return True
+    return bool(fetch_runs(agent, job, until_ms=start_ms, limit=1).runs)
 
 
 def _fetch_waits(agent: AgentClientBase, job: str, listing: RunListing) -> dict[str, str]:
