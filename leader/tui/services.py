@@ -14,20 +14,34 @@ def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> 
         name = f"{service.name} of {service.election}" if with_election else service.name
         parts = [f"service {name} {_describe_leader(service)}"]
         others = {state: service.nodes_in_state(state) for state in ServiceState}
-        parts += (f"{state} on {list_names(nodes)}" for state, nodes in others.items() if nodes)
+        parts += (
+            f"{_describe_follower(service, state)} on {list_names(nodes)}"
+            for state, nodes in others.items()
+            if nodes
+        )
         yield cell("; ".join(parts), _style(service))
 
 
 def brief_service(service: ServiceStatus) -> StyledText:
-    """Describe a service on its leader, and on other nodes only if it fails there."""
+    """Describe a service on its leader, and on other nodes only if it has failed there."""
     failing = service.nodes_in_state(ServiceState.FAILING)
-    elsewhere = f", failing on {list_names(failing)}" if failing else ""
+    elsewhere = (
+        f", {_describe_follower(service, ServiceState.FAILING)} on {list_names(failing)}" if failing else ""
+    )
     return cell(f"{service.name} {_describe_leader(service)}{elsewhere}", _style(service))
 
 
+def _is_running(service: ServiceStatus) -> bool:
+    return service.on_leader is not None and service.on_leader.state is ServiceState.RUNNING
+
+
 def _style(service: ServiceStatus) -> str:
-    is_running = service.on_leader is not None and service.on_leader.state is ServiceState.RUNNING
-    return "" if is_running and not service.nodes_in_state(ServiceState.FAILING) else "yellow"
+    return "" if _is_running(service) else "yellow"
+
+
+def _describe_follower(service: ServiceStatus, state: ServiceState) -> str:
+    """Name a follower's state. It starts no service, so its failure dates from when it led."""
+    return "failed earlier" if state is ServiceState.FAILING and _is_running(service) else state
 
 
 def _describe_leader(service: ServiceStatus) -> str:

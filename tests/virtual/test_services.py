@@ -20,7 +20,7 @@ def test_service_that_fails_on_the_leader_moves_within_a_minute_and_sends_one_me
     assert (cluster.leader(), second.problems(), worker.overlaps) == (second, [], 0)
     assert second.get("/v1/history")["leaderships"][1]["cause"] == "unfit"
     assert f"service worker is running on {second}; waiting on " in second.terminal_output("leader status")
-    assert f"; failing on {first}" in second.terminal_output("leader status")
+    assert f"; failed earlier on {first}" in second.terminal_output("leader status")
     assert "service worker" not in second.output_of("leader status")
     metric = 'leader_service_state{election="default",leader_service="worker",state="failing"}'
     assert f"{metric} 1.0" in first.request("/metrics")[1]
