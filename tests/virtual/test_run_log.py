@@ -287,3 +287,30 @@ def test_mistakes_get_one_sentence(cluster):
         process = cluster.leader().run(f"leader job {command}")
         (message,) = process.stderr.getvalue().splitlines()
         assert (process.result, process.stdout.getvalue(), text in message) == (code, "", True), message
+
+
+def test_beginning_of_the_log_is_mentioned_only_if_jobs_ran_before_it(cluster):
+    """A new cluster lacks nothing. A lost log does, also where a filter hides the runs that show it."""
+    cluster.start(MINUTELY, names=("web1",))
+    node = cluster.leader()
+
+    def has_note() -> set[bool]:
+        commands = (f"leader job runs {options}" for options in ("", "burst", "--failed", "--since 1d"))
+        return {"the log begins at" in node.run(command).stderr.getvalue() for command in commands}
+
+    burst(cluster)
+    cluster.wait(minutes=2)
+    assert has_note() == {False}
+    node.stop_agent()
+    log_file(node).unlink()
+    node.start_agent()
+    cluster.wait(minutes=1)
+    assert has_note() == {True}
+
+
+def test_result_column_keeps_its_released_title_in_a_pipe(cluster):
+    """A terminal has the same title as the job list."""
+    cluster.start(MINUTELY, names=("web1",))
+    burst(cluster, 1)
+    assert cluster.leader().terminal_output("leader job runs").split()[3] == "RESULT"
+    assert cluster.leader().output_of("leader job runs").split()[3] == "STATE"

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.cron.command_labels import JobLabel
 from leader.cron.job_lines import read_commands
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord, JobRunNotes, JobStatus, LateRunForecast
@@ -299,7 +300,16 @@ def test_jobs_that_were_disabled_together_share_one_note() -> None:
     disable = JobDisableRecord(0, None, "migration", f"root{ALL_JOBS_MARK}", "web-1")
     report = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=name, disabled=disable) for name in "abcde"))
     (note,) = job_notes(summarize_jobs(report))
-    assert (
-        note.text
-        == "a, b, c and 2 more are disabled by root (--all) on web-1 until `leader job enable --all`: migration"
-    )
+    period = "until `leader job enable --all`"
+    assert note.text == f"a, b, c and 2 more are disabled by root (--all) on web-1 {period}: migration"
+
+
+@pytest.mark.parametrize("width", [80, 90, 100, 140])
+def test_one_long_command_is_cut_before_columns_are_dropped(width: int) -> None:
+    """On a wider terminal, the command matters more than the line's location."""
+    label = JobLabel("manage.py export_orders" + " --option" * 20)
+    jobs = [job._replace(label=label) if job.is_untracked else job for job in SUMMARIES]
+    header, *rows = render(job_table(jobs, {}), width=width).splitlines()
+    assert {"TOOK", "SCHEDULE", "NODE"} <= set(header.split())
+    assert rows[-1].startswith("python3-5ge4jrtqge " + (" manage.py export" if width >= 100 else ""))
+    assert max(map(len, rows)) <= width

@@ -1,11 +1,18 @@
-"""Without a majority, the screens name the consequence."""
+"""Without a majority, the screens name the consequence and the remedy once, and promise no run."""
 
 from dataclasses import replace
 
 import pytest
 
+from leader.problems.model import Problem
+from leader.tui.job_list import summarize_jobs
+from leader.tui.jobs import cluster_warnings, job_state_lines, piped_job_table
 from leader.tui.status import quorum_line
-from tests.unit.tui.test_every_problem import screens
+from leader.tui.verdict import verdict_messages
+from tests.unit.tui.examples import NO_MAJORITY
+from tests.unit.tui.job_examples import JOBS, SCHEDULED
+from tests.unit.tui.rendering import render
+from tests.unit.tui.test_every_problem import screens, transmitted
 from tests.unit.tui.test_health import ALL_HEALTHY, verdict_of
 
 
@@ -15,3 +22,38 @@ def test_screens_say_that_no_job_can_start_only_without_a_majority(tolerates):
     verdict = verdict_of(replace(ALL_HEALTHY, tolerates=tolerates))
     for text in (*screens(verdict).values(), quorum_line(verdict.view).text):
         assert ("no job can start here" in text) == (tolerates < 0)
+
+
+def test_lost_majority_is_one_problem_with_its_remedy():
+    """An unrelated problem stays, and so does each server's diagnosis. A monitoring system gets them all."""
+    verdict = transmitted(verdict_of(replace(NO_MAJORITY, unfit="the disk is full")))
+    outage, unfit = verdict_messages(verdict)
+    assert outage.text == "no majority, so no job can start here; restore access to Redis servers c, d, e"
+    assert outage.details == tuple(server.problem for server in NO_MAJORITY.instances if not server.votes)
+    assert "the disk is full" in unfit.text
+    assert [line.text for line in cluster_warnings(JOBS, verdict.problems)] == [outage.text]
+    texts = screens(verdict)
+    for name in ("status", "doctor"):
+        assert f"has 2 problems - {outage.text} {outage.details[0]}" in texts[name]
+        assert texts[name].count("majority") == 1
+    assert all(problem.message in texts["health"] for problem in verdict.problems)
+
+
+@pytest.mark.parametrize(
+    ("kind", "election", "expected"),
+    [
+        ("no-majority", "", "unknown"),
+        ("no-leader", "default", "unknown"),
+        ("no-leader", "reports", "in 1h"),
+        ("server-down", "", "in 1h"),
+    ],
+)
+def test_next_run_has_no_countdown_during_an_outage(kind, election, expected):
+    """The piped table keeps it."""
+    report = replace(JOBS, jobs=(SCHEDULED,))
+    (job,) = summarize_jobs(report, [Problem(kind, "a fault", election=election)])
+    assert job.next_run().text == expected
+    assert ("next run" in render(*job_state_lines(job), width=80)) == (expected != "unknown")
+    assert render(piped_job_table([job]), width=None) == render(
+        piped_job_table(summarize_jobs(report)), width=None
+    )

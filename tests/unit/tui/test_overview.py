@@ -62,7 +62,7 @@ def test_overview_header_shows_healthy_cluster() -> None:
 @pytest.mark.parametrize(
     ("view", "said"),
     [
-        (NO_MAJORITY, " CRITICAL  no majority: 2 of 5 instances answer"),
+        (NO_MAJORITY, " CRITICAL  no majority, so no job can start here"),
         (VACANT, " CRITICAL  nobody leads default"),
         (PAUSED, " WARNING   this node is paused: kernel upgrade"),
         (UNFIT, " WARNING   this node fails its health check: disk /var has 2% free"),
@@ -84,8 +84,8 @@ def test_overview_is_critical_while_agent_is_offline() -> None:
 
 def test_overview_header_counts_problems_that_do_not_fit() -> None:
     """This happens in a small terminal."""
-    lines = rendered_lines(NO_MAJORITY, (80, 14))
-    assert lines[1].endswith("; 4 more")
+    lines = rendered_lines(replace(NO_MAJORITY, unfit="the disk is full"), (80, 14))
+    assert lines[1].endswith("; 1 more")
     assert lines[2].startswith("leader")
 
 

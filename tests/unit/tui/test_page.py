@@ -250,7 +250,7 @@ def test_job_page_shows_attempts_and_late_manual_stopped_and_active_runs() -> No
         replace(DONE, manual=True, duration_ms=0),
         attempts={"retried": 3},
     )
-    titles = "State", "Took", "Attempts", "Late", "Manual"
+    titles = "Result", "Took", "Attempts", "Late", "Manual"
     assert [[row[title] for title in titles] for row in page.rows()] == [
         ["running", "2.0s+", "-", "-", "-"],
         ["done", "4.0s", "3", "-", "-"],
@@ -285,9 +285,10 @@ def test_job_page_shows_cluster_problems_but_not_those_of_other_jobs() -> None:
     """A missing leader explains why the job does not run."""
     problems = replace(PROBLEMS, problems=(Problem("no-leader", "nobody leads"), *PROBLEMS.problems))
     page = parse_page(replace(DATA, jobs=replace(JOBS, jobs=(SCHEDULED,)), problems=problems), job="archive")
-    for expected in ("nobody leads", "next run in 1h", "it has never run", "/etc/cron.d/jobs:2 on web-2"):
+    for expected in ("nobody leads", "it has never run", "/etc/cron.d/jobs:2 on web-2"):
         assert expected in page.text
     assert "send-mails" not in page.text
+    assert "next run in" not in page.text
 
 
 def test_problems_link_to_their_jobs() -> None:

@@ -39,7 +39,7 @@ def test_each_recent_mark_has_the_colour_of_its_result(rows: int, capsys, monkey
     monkeypatch.delenv("NO_COLOR", raising=False)
     print_page([job_table([FAILING] * rows, {})], 80, colour=True)
     marks = re.findall(r"\x1b\[([\d;]+)m([✔○✘])", capsys.readouterr().out)
-    assert marks == [("32", "✔"), ("1;31", "○"), ("31", "✘")] * rows
+    assert marks == [("32", "✔"), ("1;31", "○"), ("1;31", "✘")] * rows
 
 
 def test_schedule_is_shown_whole_or_not_at_all() -> None:
@@ -56,7 +56,7 @@ def test_terminal_has_local_times_and_neither_terms_nor_the_default_election(set
     set_time_zone("IST-5:30")
     runs = run_table(FAILING)
     assert render(runs, width=200).split() == [
-        *("STARTED", "STATE", "NODE", "AGO", "TOOK", "CODE"),
+        *("STARTED", "RESULT", "NODE", "AGO", "TOOK", "CODE"),
         *("2026-11-25", "13:21:09", "IST", "failed", "web-1", "1m1s", "900ms", "75"),
     ]
     assert re.search(r"2026-11-25T07:51:09Z .* 75 +7 ", render(runs, width=None))
