@@ -385,19 +385,42 @@ class ScheduledRunClaimer:
         return start.state.is_end or (is_won and start.state is not RunState.TAKEN)
 
     def _update_claim(self, context: JobClaimClusterState, now: Instant) -> None:
-        """Follow a change of leadership, and begin to claim once a majority has confirmed the holder."""
+        """Follow a change of leadership, and begin to claim once a majority has confirmed the holder.
+
+        This selects the phase of the call, and so the request that `_build_request` sends:
+
+            phase       state                        request
+            following   `_holder` is None            `ReadRuns`
+            confirming  a holder, not yet claiming   `ConfirmHolder`, which also reads the runs
+            claiming    `_is_claiming`               `ClaimScheduledRun`, the only write
+
+        The obvious rule is to claim as soon as this node leads. But suppose that it has just lost servers B
+        and C, while its lease lasts a few more seconds. Its claim would reach only A. That starts nothing,
+        and yet the next leader would find it there and skip the run. So the call writes nothing until a
+        majority has shown this holder. Only a fault within that round trip still strands a claim.
+
+        Under one holder, the phase never goes back, since a claim may already be stored. Any other holder,
+        or none, starts over with an empty tally. That loses no claim: a server that stores this call's nonce
+        shows it in its next reply, and counts again.
+
+        The confirmation only saves runs. No rule against a second start relies on it: `jobs.lua` checks the
+        holder and the stored starts with each claim, and `_decide` needs a majority that stores the claim.
+        """
         # Grants from an earlier leadership must not count: another leader may have claimed in between.
         if context.holder != self._holder:
             self._restart_claim(context.holder, now)
+        # This precedes the check for a conflict, so that a start which may now be repeated is none.
         if self.request.reruns_interrupted:
             self._mark_rerunnable(context)
         if self._holder is None or self._is_claiming or not self._tally.is_holder_confirmed:
             return
-        # A rerun may wait long for the other run to be interrupted, and the majority may be lost meanwhile.
+        # Another call has this tick, so `_decide` normally ends this one. With `--rerun-interrupted` it waits
+        # for that run to be interrupted instead. It keeps confirming, as the majority may be lost meanwhile.
         if self._conflicting_start() is not None:
             return
         self._is_claiming = True
         # A server whose read is pending is left alone, so that a hung one delays the job by only one timeout.
+        # If it does reply, `on_reply` schedules its claim.
         for instance in set(self._instances) - self._pending.keys():
             self._schedule_first_attempt(instance, now)
 

@@ -179,8 +179,27 @@ def check_schedule(
 ) -> Steps[tuple[list[DueRun], MissedRunCheckpoint]]:
     """Return the runs that were missed since a checkpoint, and the next checkpoint.
 
-    `remembered_runs` were due according to the line history, although the nodes' files are newer.
-    While nothing is due, the checkpoint advances only hourly, so that an idle cluster writes little.
+    The obvious rule is to report each due time that the job's history lacks. But suppose that a deploy moves
+    a job from 02:00 to 02:05, and reaches the leader first. The run of 02:00 is then due on a follower, and
+    rightly starts nowhere. Trusting only the leader's crontab fails too: a line that never reaches the leader
+    would never run, and nobody would hear of it. At 02:02 the two cases look alike, so the check waits.
+
+    It examines the runs that were surely due on any candidate since the checkpoint, those that it has
+    deferred before, and `remembered_runs`. These were due according to the line history, although the nodes'
+    files are newer. The first row that fits decides:
+
+        no node has a line for that time any more               dropped: the line was moved or removed
+        it ran, or its absence proves nothing                   dropped: see `_is_accounted_for`
+        a node with another crontab ran its own version         dropped: see `_has_other_version_run`
+        a rollout may explain it, within `DRIFT_PERIOD_MS`      deferred to the next check
+        anything else                                           missed
+
+    So a finished rollout raises no alert, and one that is stuck raises it after the drift period.
+
+    The checkpoint stays `CALL_TIMEOUT_MS` behind the clock, because a newer run's call may still be waiting.
+    It carries the deferred runs, so they survive its advance and a change of the checking node. Repeating a
+    check is harmless, since a recorded miss accounts for its run. While nothing is due, the checkpoint
+    advances only hourly, so that an idle cluster writes little.
     """
     until_ms = state.now_ms - CALL_TIMEOUT_MS
     nodes = [node for node in state.candidates(election) if node.has_lines(election)]

@@ -313,12 +313,28 @@ class ServiceHandoverPolicy:
         return min(max(absent_since, self._common_since[name]) + ABSENCE_NS, absent_since + ROLLOUT_NS)
 
     def _choose_successor(self, name: str, now: Instant) -> tuple[str, str]:
-        """Return the node that should take over for a service, or else the reason why none does."""
+        """Return the node that should take over for a service, or else the reason why none does.
+
+        The service `name` is failing or absent on this leader. The obvious successor is the best-ranked node
+        that has it. But a hand-over moves all of the election's services and jobs. Suppose that web1 has only
+        the service `mail`, and web2 only `queue`. Each would hand over for the one that it lacks, forever.
+
+        So a successor must gain `name` and lose nothing: `_can_run` requires every service that works here,
+        and `can_take_jobs` the scheduled jobs. Each hand-over then adds to the services that work, and only
+        a new failure can undo it. The module's docstring bounds how often that happens.
+
+        The first obstacle is the published reason. `NO_SUCCESSOR` precedes `GUARD` and `JOBS`, so those two
+        are named only if some node could run the service.
+        """
         observed = self._observed
+        # A drain ends in a hand-over of its own. An earlier one would stop the work that it waits for.
         if observed.drain_phase:
             return "", ServiceMoveBlockReason.DRAIN
+        # An operator chose this node although the service was down here, and a hand-over would undo that.
         if self.pin.term == observed.term and name in self.pin.services:
             return "", ServiceMoveBlockReason.OPERATOR
+        # Each attempt restarts the other services, so a broken service must not be tried on every node. This
+        # node counts if it has a report: the service is then failing here, and not merely absent.
         remote = (self._services_of(other.node).get(name) for other in self._others)
         failing = sum(report.is_down for report in remote if report)
         if failing + (name in self.reports) >= MAX_FAILING_NODES:
@@ -329,6 +345,8 @@ class ServiceHandoverPolicy:
         if observed.has_other_guards:
             return "", ServiceMoveBlockReason.GUARD
         able = list(filter(observed.can_take_jobs, able))
+        # Any of these is a gain. Prefer one that has every expected service, so that it need not hand over
+        # again, and among those one on which none has failed lately. Rank decides only within that group.
         complete = [other for other in able if self._has_all(other.node, self._expected_services())]
         unmarked = [other for other in complete if not self.missing_on(other.node)]
         successor = best_candidate(self._election, unmarked or complete or able)
