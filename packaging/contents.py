@@ -1,4 +1,8 @@
-"""Stages everything outside the virtual environment: command links, units, crontab and documentation."""
+"""Stages everything outside the virtual environment: command links, units, crontab and documentation.
+
+The only configuration files are the launcher's crontab and two for needrestart, so an upgrade never prompts
+about `leader.toml`.
+"""
 
 import gzip
 import shutil

@@ -1,4 +1,8 @@
-"""The route of the web page."""
+"""The route of the web page.
+
+The page only reads the run log: it merges the queued rows in memory, where `/v1/runs` writes them first. Its
+summary of the day is computed on demand, at most once a minute.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""The cluster's mutes, and their effect on deliveries. Alerts are raised and resolved regardless of them."""
+"""The cluster's mutes, and their effect on deliveries. Alerts are raised and resolved regardless of them.
+
+So nothing must be rediscovered when a mute ends. A doubtful mute mutes nothing, since silence would hide the
+doubt.
+"""
 
 from collections.abc import Iterable
 from dataclasses import astuple, replace

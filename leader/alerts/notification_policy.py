@@ -2,6 +2,7 @@
 
 An alert is a shared record, so a new sender continues where the last one stopped. Delivery is at least once.
 Noise is limited by delaying recoveries: after a recovery, the next failure is always sent at once.
+Otherwise the last message could say "recovered" about a failing job.
 
 Times are Unix milliseconds. A time in the future counts as long ago, so a wrong clock withholds nothing.
 """

@@ -1,4 +1,8 @@
-"""The rules that decide whether, and how, an alert's problem has ended."""
+"""The rules that decide whether, and how, an alert's problem has ended.
+
+A recovery needs proof. So a job's recovery or late start is not sent while a run looks interrupted, or while
+the misses of an outage are still unknown. `affected_nodes.py` applies the same rule to nodes.
+"""
 
 from leader.alerts.affected_nodes import departed_nodes, unchecked_nodes
 from leader.alerts.older_agents import is_kept_by_older_sender

@@ -2,6 +2,10 @@
 
 A takeover needs no message from the first sender: the other nodes see that the shared alert is still
 undelivered. It therefore also works if that sender hangs or runs an older release.
+
+Each node publishes the kinds of problems that it detects. Only those nodes raise, send and resolve such an
+alert, since any other would take it for resolved. An alert whose kind no live node has had for a day closes
+silently. `older_agents.py` has the rules for 0.5 and earlier.
 """
 
 from collections.abc import Collection, Iterable

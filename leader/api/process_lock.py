@@ -1,4 +1,8 @@
-"""The lock file that admits one process of a node at a time to a `run_while_leader` block."""
+"""The lock file that admits one process of a node at a time to a `run_while_leader` block.
+
+A node leads, not a process. A local lock chooses among its processes, so the choice survives a restart of the
+agent and needs no protocol.
+"""
 
 import fcntl
 import io

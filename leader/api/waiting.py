@@ -1,6 +1,9 @@
 """The client side of a wait after the claim. The agent decides; see `leader/job_history/waiting`.
 
 Only a run with a parent or a lock loads this module.
+
+The guard polls, so its wait survives a restart of the agent. Between polls, the agent wakes it when the
+answer changes.
 """
 
 import os

@@ -3,6 +3,9 @@
 The list is only a hint, because the launcher may be root while the agent is not. The launcher reads the
 crontab itself, checks the setting and the time, and stamps each run before it starts the line. The line's
 guard then claims the run, so the cluster still decides.
+
+So each run is tried only once: the launcher cannot tell a refused claim from a lie of the agent. In return,
+the agent waits up to 30 s for an obstacle to end before it refuses a late call.
 """
 
 import os

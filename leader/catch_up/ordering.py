@@ -2,6 +2,8 @@
 
 A dump and its later upload depend on each other only through their schedules. So a late run waits for the
 earlier ones, and gives each the head start that cron would have given it. No queue is stored.
+
+The histories show which earlier run is unfinished, so the order survives a change of leader.
 """
 
 from collections.abc import Iterable

@@ -1,6 +1,9 @@
 """The file in the state directory that has this node's start record.
 
 It belongs to the agent's core: while it lists a job, each start of that job is synced to it first.
+
+A start that cannot be saved is refused. Running it could make a later start the second, whereas a refusal is
+reported.
 """
 
 import asyncio

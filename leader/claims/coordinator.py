@@ -349,6 +349,9 @@ class JobCoordinator:
         If the job is already running and may not overlap, return the existing run instead. With `force`, this
         node need not lead, and only its own runs count. A run without a leadership has the term 0.
 
+        A fence that has seen a leader therefore rejects such a run. A forced run makes one attempt, because
+        attempts need a leadership. No manual run claims a tick, so none suppresses a scheduled run.
+
         Raises:
             Refused: this node does not lead, or the agent is stopping.
         """

@@ -340,6 +340,9 @@ class ClaimRoutes:
         The response is a stream that stays open, so that the agent notices when the client disconnects.
         It also carries a request to stop the job.
 
+        A client that finds no free connection polls instead, so that a limit never makes its run look
+        interrupted.
+
         Raises:
             BadRequestError: the body is invalid.
         """

@@ -2,6 +2,10 @@
 
 They are implemented in `leader/claims/jobs.lua` and modelled in the simulation. An agent's copy of the runs
 is in `run_cache.py`.
+
+Runs have ages instead of TTLs. A TTL depends on the server's clock, and a clock set back by an hour would
+refuse an hour of ticks. Calls are compared, not starts: otherwise a tick that was claimed late after a crash
+would block the next tick of a frequent job.
 """
 
 from enum import StrEnum

@@ -275,6 +275,9 @@ class ScheduledRunClaimer:
 
         They are if they were invoked less than `request.gap_ms` apart. An interrupted run that this request
         may retry does not count. A late call also conflicts with all later starts.
+
+        The callers' clocks must be right within the gap, 45 s by default. A start by a node that is
+        further behind appears to belong to an earlier tick. A clock that is ahead is harmless.
         """
         # The time at which this agent first saw a start says nothing about a tick of hours ago.
         if self.request.is_late:
@@ -357,6 +360,9 @@ class ScheduledRunClaimer:
 
         The recorded state is MISSED if no node reserved the run. It is INTERRUPTED if this node reserved the
         run on too few servers. If another process then ran the job instead, the state is TAKEN.
+
+        The claim is never withdrawn instead. A delayed withdrawal could remove this call's later claim, which
+        is all that keeps another leader from a second start.
         """
         seen = self._cache.find(self.request.run(RunState.RUNNING))
         # The tally is reset when leadership changes, but the claim may still be stored. Unless it is

@@ -9,6 +9,13 @@
 No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
 Leadership cannot cycle: rule 2 moves it only to a node without a fault, and rule 1 keeps preemption from
 moving it back. An older agent does not know rule 1, which is why it blocks rule 2.
+
+A node whose crontabs are unknown is neither demoted nor trusted. It may be an older agent, or one that cannot
+scan. Demoting it would move the leadership for no reason. Handing over to it could replace one dead cron with
+another, so that happens only when a call of its cron is waiting.
+
+Differing crontabs cause no hand-over. During a deploy nobody knows which one is right, and running both would
+repeat work.
 """
 
 from collections.abc import Mapping

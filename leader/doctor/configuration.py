@@ -1,6 +1,8 @@
 """Rules for configuration values that are valid, but cannot work as they are written.
 
 These are not errors of the loader, so that an agent still starts with a file that an older release accepted.
+
+Only `leader config check` fails because of them, and only if a healthy node would become unhealthy.
 """
 
 import os

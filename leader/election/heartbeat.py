@@ -1,4 +1,8 @@
-"""The heartbeat: one call of `beat.lua` that carries a node's lease requests to one Redis server."""
+"""The heartbeat: one call of `beat.lua` that carries a node's lease requests to one Redis server.
+
+One script takes any number of operations. So an agent makes one round trip per server and heartbeat, however
+many elections it has, and the run ID, role and eviction policy are read once per call.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path

@@ -23,6 +23,10 @@ The answer is yes if all of these hold:
 The file is removed before its lease may be released (rule R4); an agent that cannot remove it does not
 release. This module decides neither the leader nor the deadline: the elector computes both each time
 (rule R6).
+
+The files exist because Python's startup is nearly the whole cost of `is-leader`, and a yes needs only the
+deadline (rule R3). The price is that a hung agent counts as leading until its deadline, and that a deliberate
+copy of a leader's directory gives the same answer until then.
 """
 
 import contextlib

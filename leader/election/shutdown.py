@@ -11,6 +11,9 @@ The agent and the simulation share `shut_down`, and `drain`, which ends leadersh
 
 A planned handover waits for the election's guards (rule R4). A guard is a connection from `leader run` that
 is notified when its job must stop, and closes once the job is gone.
+
+A reload first finishes what a new process cannot continue: hand-overs, hooks, and elections that have left
+the configuration. So it takes as long as a hand-over in progress (at most a lease), or its hooks.
 """
 
 import asyncio

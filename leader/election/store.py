@@ -5,6 +5,11 @@ which a reboot empties. The protocol decides what they mean.
 
 Terms are written on a separate thread, so that a hung disk blocks neither renewals nor shutdown. It is a
 daemon thread, because the event loop's pool would keep the process from exiting.
+
+A term that a claim needs is written at once, and one that was only observed a moment later. At a hand-over
+every node sees the new term, and need not sync its disk just then. No range of terms is reserved in advance:
+after a restart it would be ahead of the clocks, which alone keep terms growing once all servers have lost
+their data.
 """
 
 import asyncio

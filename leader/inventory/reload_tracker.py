@@ -3,6 +3,9 @@
 A scan shows the files, but cron runs the table that it has loaded, and it overlooks some changes
 (`crontab_versions.py`). That table cannot be read. So each file has a list of the earlier versions that cron
 may hold, and is *unloaded* while one of them has other guarded lines. It uses no I/O.
+
+Waiting to see which line cron calls would not do: an old line could run before a power cut, and the new one
+start late after it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

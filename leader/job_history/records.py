@@ -136,7 +136,11 @@ def _decode_disable(values: list[Any]) -> JobDisableRecord:
 
 
 def _unreadable_disable(record: SharedRecord) -> JobDisableRecord:
-    """Keep a job disabled if its record cannot be decoded, because the record may forbid a start."""
+    """Keep a job disabled if its record cannot be decoded, because the record may forbid a start.
+
+    That lasts until `leader job enable` replaces it. A record with a wrong checksum does not get here: it
+    names no job reliably, so the other copies replace it.
+    """
     reason = "its disable record cannot be read: use leader job enable, or disable it again"
     return JobDisableRecord(min(record.version, clock.MAX_WALL_MS), None, reason, "unknown", "unknown")
 

@@ -2,6 +2,9 @@
 
 Released agents reject unknown fields in a history, so this state has two tables of its own. Each record is a
 JSON array under the key `job:election`, and the last write wins.
+
+The cause of a stopped run comes from its guard, and is never inferred from the duration. The result does not
+wait for it, and a missing cause gives a neutral message.
 """
 
 import asyncio
@@ -143,6 +146,10 @@ class JobRunControl:
         """Record a run that ended because of a stop request, and clear it in the same write.
 
         Return an event that is set once a majority has stored it, or None for any other result.
+
+        The result goes to the claims only after that event, or after 2 s. So no node alerts, not even an
+        older agent that knows no stop requests. A request names run IDs, so a late one cannot stop the next
+        run.
         """
         if run.state is not RunState.STOPPED or not self.is_stop_requested(run):
             return None
@@ -204,6 +211,9 @@ class JobRunControl:
         The obvious way is to store the threshold, and to count the failures whenever problems are listed.
         But later runs push the first failures out of the history, and a series that had reached its
         threshold would then fall below it. So the failures are counted once, when the run ends.
+
+        The threshold comes from the guard, so it also works outside crontabs. If the mark of a tolerated run
+        is lost, its failure raises an alert.
         """
         # A write to a partly loaded table would replace the details of the job's other runs.
         if not self._history.is_loaded:

@@ -1,4 +1,8 @@
-"""The feature that keeps each job's daily totals on this node, and its route. No claim depends on it."""
+"""The feature that keeps each job's daily totals on this node, and its route. No claim depends on it.
+
+The totals are local, because Redis has no room for them. Each node derives them from the shared history.
+The run log cannot supply them, since it is trimmed.
+"""
 
 import asyncio
 import contextlib

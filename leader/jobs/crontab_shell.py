@@ -5,6 +5,9 @@ Errors that prevent a run are rate-limited to one per hour and job, since cron m
 
 `leader job run` calls it as `leader-once --manual JOB -c LINE`, or with `--force` for `--manual`.
 `leader job catch-up` passes `--late=TIME` there.
+
+A line that is a single call of `leader once` is not wrapped again. Inside a second call it would start late,
+and the next tick could be mistaken for the same one.
 """
 
 import os

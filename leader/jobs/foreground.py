@@ -2,6 +2,9 @@
 
 It is the process that the caller sees. Its child is the supervisor (`supervisor.py`), and each of the two
 kills the job if the other dies.
+
+A process group alone would lose a child that calls `setsid`, and a single process cannot clean up after its
+own death. So there are two, and both adopt the command's orphans.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py

@@ -1,4 +1,8 @@
-"""When a service's command is started again, and when it counts as failing. Times are passed in."""
+"""When a service's command is started again, and when it counts as failing. Times are passed in.
+
+The failing mark belongs to `leader run`, as does the memory that it was forgiven. So a deploy clears both,
+and a reload of the agent clears neither.
+"""
 
 from leader.api.lease_policy import NEVER_NS
 from leader.base.durations import MILLISECOND_NS, SECOND_NS

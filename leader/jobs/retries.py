@@ -3,6 +3,9 @@
 The run keeps its claim and its connection to the agent throughout, so it counts as running. The agent decides
 whether the cluster still allows an attempt (`leader/job_history/retry_rules.py`). This module adds the rules
 that only the guard can check. Only jobs with retries load it.
+
+Since all attempts are one run, overlap, gap and alerts need no rules for retries. The guard polls during the
+delay, so a cancelled retry holds up neither the alert nor a drain.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py

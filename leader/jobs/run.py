@@ -2,6 +2,10 @@
 
 It waits for leadership (`lease.py`), then runs the command under a supervisor (`foreground.py`).
 `service.py` has `--service`.
+
+This process also runs while it waits on a follower. So a systemd unit that cannot be wrapped is bound to
+`leader-held@` instead. That unit checks `is-leader` when it starts, or systemd would start it along with any
+unit that is bound to it.
 """
 
 import os

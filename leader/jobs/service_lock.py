@@ -7,6 +7,9 @@ other. See "Open file description locks" in fcntl(2).
 
 Whoever can open a directory can lock it. So the agent names a private one, only to users who may run jobs.
 An older agent has none, and there the socket's directory decides.
+
+The kernel holds the lock, because the agent may be restarting or older. The command inherits it, so a process
+that survives both supervisors still keeps the next copy from starting.
 """
 
 import fcntl

@@ -2,6 +2,10 @@
 
 Signals go to the main process alone, as under systemd's `KillMode=mixed`. A daemon such as Celery stops its
 own workers, and would lose their tasks if they got SIGTERM too.
+
+A service that is stopping slowly still counts as running. The supervisor only sends SIGTERM, and the stop
+policy does not know of it. So it keeps the guard, queries the lease and kills by the usual deadline. A longer
+grace would end those queries, and allow two copies (`tests/integration/test_service_one_copy.py`).
 """
 
 import os

@@ -1,4 +1,8 @@
-"""Hold this node's misses until the cluster confirms them. `call_rules.py` has the rules."""
+"""Hold this node's misses until the cluster confirms them. `call_rules.py` has the rules.
+
+Until then a miss stays in a local file. If servers answer heartbeats but return no claims, the history alone
+decides after a lease and a minute, because such servers also block every start.
+"""
 
 import asyncio
 from collections.abc import Collection, Iterator, Mapping

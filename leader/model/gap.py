@@ -54,6 +54,9 @@ def is_large_clock_step(step_ms: int, gap_ms: int) -> bool:
 
     A time that is wrong by the gap no longer matches the other nodes' calls of the same run, so the call
     would repeat that run. Its start would then be mistaken for the next run.
+
+    Such a call is dropped. It records no miss, which would have the wrong time too. The agent checks while it
+    holds the request, and the client between requests.
     """
     return abs(step_ms) >= max(gap_ms, MAX_CLOCK_LAG_MS)
 

@@ -2,6 +2,8 @@
 
 The registry cannot: a stopped agent leaves only its name there, for a day, and so does an observer or a node
 that was retired.
+
+The registry is also lost with the servers' data, so the candidates are a shared record.
 """
 
 from collections.abc import Container, Iterable, Mapping

@@ -2,6 +2,9 @@
 
 All times are Unix milliseconds. The node that has the line expands its schedule and time zone to plain
 numbers, so other nodes need neither its cron dialect nor its time zone database.
+
+Those numbers are bit masks and UTC offsets. The library cronsim would not do: it knows one dialect, and
+rejects schedules that cron accepts.
 """
 
 from collections.abc import Iterator

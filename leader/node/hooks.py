@@ -2,6 +2,11 @@
 
 A hook that times out is killed with its process group.
 `leader/election/rules/coordinator.py` decides when hooks run and which steps wait for them.
+
+Hooks follow leaderships, not processes. An address or mount from `on_gained` outlives the agent, so `on_lost`
+runs exactly when the leadership ends, also after a restart that cannot resume. The holder file records which
+term is set up. So whenever the agent is killed, the next one runs the missing hooks and repeats none. Unlike
+a health check, a hook may finish after its agent was killed: moving an address must not stop halfway.
 """
 
 import asyncio

@@ -3,6 +3,9 @@
 A drain first waits for the jobs. It then asks the services to stop, and keeps leading until they have. So a
 slow service has the drain's whole timeout, and a drain that is cancelled kills nothing.
 `election/rules/drains.py` says what may start in each of these phases.
+
+The services must stop before the hand-over begins. After that nothing is renewed (rule R4), so no stop could
+outlast the lease.
 """
 
 import asyncio

@@ -3,6 +3,11 @@
 The device runs from before a claim's first request until all jobs of the leadership are gone. A renewal
 sends a keepalive only if the reset would still come before the votes expire (rule R3). The leader stops
 leading a margin before that (`reserve_ms`).
+
+The device resets the machine T whole seconds after a keepalive, which must be within 0.9 of the lease after
+the renewal was sent. A reply may take a tenth, so T is 0.8 of the lease. A live agent that has lost its
+majority must stop leading before the reset, or every partition would reset a machine. So its votes are valid
+only for T minus the margin.
 """
 
 import asyncio

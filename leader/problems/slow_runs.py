@@ -1,4 +1,7 @@
-"""The rule for a run that has not ended in time: `LEADER_SLOW_AFTER` and its default."""
+"""The rule for a run that has not ended in time: `LEADER_SLOW_AFTER` and its default.
+
+The default is at least a day. With an hour, month-end runs and retries would raise needless alerts.
+"""
 
 from leader.base.durations import DAY_MS, format_duration
 from leader.model.job_history import JobHistory, JobHistoryEntry

@@ -9,6 +9,8 @@
 
 The command stores nothing of its own. Every stage can be repeated, and the files, agents and servers show how
 far a change has come, so it resumes after being killed, also from another node.
+
+A retired server stops only after every node has unlisted it, since the others still need its vote.
 """
 
 import asyncio

@@ -17,4 +17,8 @@
 
 Each feature keeps its requests beside its script, as `leader/election/heartbeat.py` does. Only
 `leader/election/rules` decides which votes count, and for how long.
+
+`error_replies.py` lists the commands that the ACL must allow. Servers log each denial, and
+`tests/integration/test_acl.py` uses that log to show that the permissions are minimal. `PING` and
+`CLIENT SETNAME` are allowed only because their denials would fill it.
 """

@@ -2,6 +2,10 @@
 
 The fastest request so far shows the link's round trip time. Whatever a page takes beyond that is the time for
 its data, or for other data in the same queue. It is kept to a small part of the request timeout.
+
+Bulk data has its own connection, which keeps it out of the heartbeats' queue, but not out of the link's
+buffers. That is what the pages are for. An inventory and the digests of the runs are not paged. A script's
+source is as large as several pages, so this connection sends it only to a server that lacks it.
 """
 
 TARGET_DIVISOR = 8

@@ -1,4 +1,8 @@
-"""The output of this node's runs: who may add to it and read it, and whether more will follow."""
+"""The output of this node's runs: who may add to it and read it, and whether more will follow.
+
+Output stays on its node: replicating 1 KiB from each of 500 minutely jobs would take half of a slow link.
+Agents have no connections to each other, so they fetch it through Pub/Sub (`peers.py`).
+"""
 
 import asyncio
 from base64 import b64decode, b64encode

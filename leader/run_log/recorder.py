@@ -1,4 +1,8 @@
-"""Writing the changes of the job histories to the run log, and tracking the periods that it covers."""
+"""Writing the changes of the job histories to the run log, and tracking the periods that it covers.
+
+Each node logs all runs itself, so the log needs no shared table. `coverage.py` says how a node knows what it
+has missed.
+"""
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable

@@ -260,7 +260,11 @@ class ServiceHandoverPolicy:
         return ServiceReport(self._election, name, ServiceState.FAILING, failed_ms=failed_ms, is_drained=True)
 
     def _report_with_leftover(self, report: ServiceReport, wall_ms: int) -> ServiceReport:
-        """Report a service as failing if a drain has given up waiting for a process that it left behind."""
+        """Report a service as failing if a drain has given up waiting for a process that it left behind.
+
+        That causes no hand-over. Nothing tells a process that ignores SIGTERM from a daemon that is finishing
+        its task, and a hand-over would kill both.
+        """
         if not self._observed.term or self._observed.drain_phase is DrainPhase.STOPPING_SERVICES:
             return report
         failed_ms = self.reports.get(report.name, report).failed_ms or wall_ms

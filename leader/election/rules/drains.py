@@ -9,6 +9,9 @@
 The node leads throughout, since its jobs may rely on its mounts, address or term. The first phase can take
 hours, so it holds back only what would prolong it. The second lasts until the drain ends, even if another job
 starts: otherwise a frequent job could start the services again and again.
+
+The node keeps claiming ticks, or the runs that are due meanwhile would be lost. It does not wait for new
+plain runs, or the drain might never end.
 """
 
 from collections.abc import Mapping

@@ -162,6 +162,14 @@ class ElectionStateTracker:
         - A majority of the servers stores the same settings as this node.
         - The conflicting settings are only outdated, and the cluster has moved on. That is, a majority stores
           compatible settings, and no live node is more than one configuration version behind.
+
+        A refusal persists while its server is unresponsive, until that server replies otherwise or the agent
+        restarts. Otherwise one lost reply would let a misconfigured node claim through servers that have lost
+        their data.
+
+        The last condition lets a lagging server be updated. It does not help a node that is two steps behind,
+        which meets newer generations. If no majority stores this step any more, the lagging server appears to
+        protect a quorum that still has a leader, and an operator must decide.
         """
         if (
             not self._refusing
@@ -192,6 +200,9 @@ class ElectionStateTracker:
         A name is reported once the mismatch has lasted one lease period. Recently started servers are
         ignored, because a server that keeps restarting also shows each node a different ID. Such a server
         is harmless: it never runs long enough to vote.
+
+        Reporting it would let one such server block a healthy majority. A leader may later extend its lease
+        to that name, but a rival needs a full majority of the other servers, so the two still share one.
         """
         if not self.conflicts:
             return []

@@ -373,6 +373,9 @@ class Elector:
         """Notify the agent when a misconfiguration starts or stops barring this node from leadership.
 
         See rules R7 and R10 in DESIGN.md.
+
+        The block shows in the log, `readyz` and the status. A blocked node does not register as a candidate,
+        so it is never named as a successor.
         """
         block = self.election_state.claim_block(now)
         reason = block.reason if block else None
@@ -749,6 +752,13 @@ class Elector:
         """Stop leading if the lease has passed to a newer holder, although its deadline still seems ahead.
 
         That happens to a virtual machine that was frozen together with its clocks.
+
+        Such a freeze breaks the proof's assumption, and no clock shows it. The leader gives up as in R4,
+        without waiting for its deadline.
+
+        Stopping early is always safe. It also never happens while the assumptions hold: that majority
+        includes a server on whose vote this leader relies, and by steps 2 to 4 of the proof, its record has
+        not changed hands. So the later holders may differ or have released. Servers count by run ID (R7).
         """
         term = self.leading_term(now)
         if term and self.election_state.is_superseded(term):

@@ -2,6 +2,10 @@
 
 An event reports something that happened; an effect instructs the driver. Both are plain values, so any event
 log can be replayed as a test.
+
+Disk writes are acknowledged by events too. R9 needs the term on disk before a claim, and R4 needs the holder
+erased before a release. Disks hang and fill up, so the reaction (no claim, no release) belongs in the
+elector, where it is simulated.
 """
 
 from enum import StrEnum

@@ -4,6 +4,10 @@ These avoid stampedes and leaderless gaps; safety never depends on them. A named
 costs a tenth of a lease. Rendezvous hashing spreads elections over the nodes. A leader yields to a higher
 priority only after that candidate has been continuously eligible for a delay, which doubles with each failed
 preemption. See "Quick elections without stampedes" in DESIGN.md.
+
+A preempted leader has no cooldown, unlike one that was asked to step down. Otherwise two nodes would have no
+leader for a lease if the successor failed. A leader is preempted only after it has led for the delay too, so
+that an operator's step-down is not undone at once.
 """
 
 from collections.abc import Iterable, Mapping

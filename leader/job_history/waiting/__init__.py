@@ -5,4 +5,9 @@ missed runs, drains and stops need no further rules. Its guard asks its own agen
 (`api/waiting.py`).
 
 Read `service.py` first. `rules.py` has the decisions that need only histories, and `parents.py` feeds them.
+
+The wait cannot come before the claim: it would outlast the gap, and look like a hung cron.
+
+No setting lets a new run replace a running one, because a job that never finishes would then never raise an
+alert.
 """

@@ -5,6 +5,9 @@ of different elections can share a lock. So each node decides for its own runs: 
 a majority, then reads all tickets from that majority, and starts the run only if no rival shows.
 Two majorities share a server, so of two rivals at least one sees the other. If both do, both go back to the
 queue, where the earlier call is first.
+
+A lock is thus a ticket that its node has not ended. It is not a lease: nothing stops the command of a silent
+node, just as with `LEADER_OVERLAP=skip`.
 """
 
 import asyncio
