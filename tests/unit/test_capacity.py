@@ -127,8 +127,8 @@ def test_digests_of_a_full_claim_table_can_be_read() -> None:
     assert len(decode_digests(fields)) == CLAIM_TABLE_LIMIT.max_jobs
 
 
-def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
-    """Agents of 0.3 and earlier read them that way, and so does an agent whose ACL lacks HSCAN."""
+def stamp_reply_bytes() -> int:
+    """Return the size of a reply with the stamps of all full tables."""
     key_chars = {schema.name: 2 * MAX_NAME_LENGTH + 1 for schema in JOB_SCHEMAS}
     key_chars |= {schema.name: len(alert_key(Problem(ProblemKind.FAILED, ""))) for schema in ALERT_SCHEMAS}
     key_chars[TICKET_SCHEMA.name] = 3 * MAX_NAME_LENGTH + 2
@@ -144,12 +144,17 @@ def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
 
     sizes = [len(f"*{2 * MAX_SHARED_RECORDS}\r\n")]
     sizes += (max_records(schema) * record_bytes(schema.name) for schema in schemas)
-    assert sum(sizes) < MAX_REPLY_BYTES
-    assert sum(map(max_records, schemas)) <= MAX_SHARED_RECORDS
+    return sum(sizes)
 
 
-def test_full_job_tables_fit_into_the_record_file() -> None:
-    """The file grows to twice its content between rewrites. A larger file would be ignored as damaged."""
+def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
+    """Agents of 0.3 and earlier read them that way, and so does an agent whose ACL lacks HSCAN."""
+    assert stamp_reply_bytes() < MAX_REPLY_BYTES
+    assert sum(map(max_records, find_table_schemas())) <= MAX_SHARED_RECORDS
+
+
+def record_file_bytes() -> int:
+    """Return the size of a file with full job tables. It grows to twice its content between rewrites."""
     now_ms = wall_ms()
     run = JobHistoryEntry("f" * 32, "interrupted", LONG_NAME, now_ms, now_ms, now_ms, 10**8, 255, 10**8)
     history = JobHistory((LONG_NAME, LONG_NAME), (run,) * 3 * MAX_STORED_RUNS)
@@ -163,7 +168,12 @@ def test_full_job_tables_fit_into_the_record_file() -> None:
         TICKET_SCHEMA,
     ):
         total += max_records(schema) * schema.max_chars
-    assert 2 * total < MAX_FILE_BYTES
+    return 2 * total
+
+
+def test_full_job_tables_fit_into_the_record_file() -> None:
+    """A larger file would be ignored as damaged."""
+    assert record_file_bytes() < MAX_FILE_BYTES
 
 
 def test_checkpoint_with_max_deferred_runs_fits_into_its_record() -> None:
@@ -206,3 +216,26 @@ def test_manual_states_the_current_limits() -> None:
         "connections of running jobs on a node": HttpServerLimits().job_streams,
         "calls waiting on a node": HttpServerLimits().job_waiting,
     }
+
+
+def architecture_figures(heading: str) -> list[tuple[str, int, int]]:
+    """Return the first cell and the two numbers of each table row in a section of ARCHITECTURE.md."""
+    section = (PROJECT / "leader/ARCHITECTURE.md").read_text().split(f"### {heading}\n")[1].split("\n#")[0]
+    rows = re.findall(r"^\| ([^|]+) .*?\| (\d+) \| (\d+) \|", section.replace(",", ""), re.MULTILINE)
+    return [(subject, int(first), int(second)) for subject, first, second in rows]
+
+
+def test_architecture_lists_every_shared_table_with_its_limits() -> None:
+    """Tables with the same limits may share a row."""
+    rows = architecture_figures("Shared records")
+    stated = {(name.strip("`"), records, chars) for names, records, chars in rows for name in names.split()}
+    assert stated == {(schema.name, max_records(schema), schema.max_chars) for schema in find_table_schemas()}
+
+
+def test_architecture_states_the_room_that_is_left() -> None:
+    """A contributor plans a new table with these figures."""
+    assert architecture_figures("Room that is left") == [
+        ("records of all tables", sum(map(max_records, find_table_schemas())), MAX_SHARED_RECORDS),
+        ("bytes of their stamps", stamp_reply_bytes(), MAX_REPLY_BYTES),
+        ("bytes of the record file", record_file_bytes(), MAX_FILE_BYTES),
+    ]

@@ -1,10 +1,10 @@
-"""Each guarantee of the threat model in DESIGN.md cites a test that exists."""
+"""Each guarantee of the threat model in SECURITY.md cites a test that exists."""
 
 import re
 
 from tests.support.node import PROJECT
 
-MODEL = (PROJECT / "leader/DESIGN.md").read_text().partition("\n## Threat model\n")[2].partition("\n## ")[0]
+MODEL = (PROJECT / "leader/SECURITY.md").read_text().partition("\n## Threat model\n")[2].partition("\n## ")[0]
 GUARANTEE = re.compile(r"^- .*\n(?:  .*\n)*", re.MULTILINE)
 CITATION = re.compile(r"`([\w/]+\.py)::(\w+)`")
 
