@@ -1,8 +1,8 @@
 """Leader election over a quorum of independent Redis servers.
 
-This module exports the client library. The names load on first use, because every `leader is-leader`
-imports this package and must start quickly. See `leader/CONTRIBUTING.md` for a map of the code, and
-`leader/DESIGN.md` for the safety rules.
+This module exports the client library. The names load on first use, because every `leader is-leader` imports
+this package and must start quickly. Read `ARCHITECTURE.md` first for a map of the code, then `DESIGN.md` for
+the safety rules.
 """
 
 __version__ = "0.7.0"  # packaging/version.py appends the commit time in builds

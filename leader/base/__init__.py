@@ -1,1 +1,4 @@
-"""Utilities that know no feature: the clock, files, durations, logging, scheduling and events."""
+"""Utilities that know no feature: the clock, files, durations, logging, scheduling and events.
+
+Read `clock.py` first, then `steps.py` and `scheduling.py`. The other files can be read when you meet them.
+"""

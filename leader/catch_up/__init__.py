@@ -13,5 +13,5 @@
     launcher.py             `leader job catch-up`, which starts the lines and trusts no agent
     stamps.py               the launcher's own record of its starts
 
-The claim itself is in `leader/claims`.
+Read `planner.py` first, then `launcher.py`. The claim itself is in `leader/claims`.
 """

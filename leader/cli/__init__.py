@@ -1,4 +1,7 @@
-"""The command-line interface and its commands; `main.py` dispatches them and handles all exceptions."""
+"""The command-line interface and its commands.
+
+Read `main.py` first, which dispatches the commands and handles all exceptions.
+"""
 
 COMMAND_GROUPS = {
     "Every day": {

@@ -1,5 +1,6 @@
 """A local demo cluster: three agents, real Redis servers, jobs under both guards, and injected faults.
 
-`stage.py` starts and stops the cluster, `chapters.py` defines the faults and expected outcomes, and `live.py`
-runs the chapters. Nothing is simulated: agents, servers and jobs are processes, signalled by process id.
+Read `stage.py` first, which starts and stops the cluster. `chapters.py` defines the faults and expected
+outcomes, and `live.py` runs the chapters. Nothing is simulated: agents, servers and jobs are processes,
+signalled by process id.
 """

@@ -2,6 +2,9 @@
 
 The rules evaluate facts that other modules collect; their only I/O is reading crontabs and looking up
 programs and users. The text of a finding must be enough to fix the problem.
+
+Read `crontab.py` first, which runs the `cron_*_rules.py`. `instances.py`, `nodes.py` and `this_node.py` have
+the rules for the cluster, and `cli/doctor.py` collects their facts.
 """
 
 from collections.abc import Iterable

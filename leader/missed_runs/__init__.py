@@ -9,7 +9,7 @@
     cron_interruptions.py   the local cron's process ID and crontabs       the leader's cron was briefly out
     line_history.py         since when the cluster has had each line       a run was due before a file's date
 
-`call_queue.py` does the I/O for calls, and `gap_observer.py` and `service.py` that for `is-leader` runs. They
-are supervised with `job_history` and `cron_failover`, and the schedule check with `alerts`. Older agents
-would not understand the failure of a new feature.
+Read `call_rules.py` first. `call_queue.py` does the I/O for calls, and `gap_observer.py` and `service.py`
+that for `is-leader` runs. They are supervised with `job_history` and `cron_failover`, and the schedule check
+with `alerts`. Older agents would not understand the failure of a new feature.
 """

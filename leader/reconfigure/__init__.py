@@ -1,4 +1,4 @@
 """Changes to the configuration of a running cluster.
 
-Start reading at `change.py` for the server list and the lease, and at `setting_change.py` for other keys.
+Read `change.py` first, for the server list and the lease. `setting_change.py` changes the other keys.
 """

@@ -1,6 +1,6 @@
 """The connection to one Redis server. It sends scripts and commands for the features, but knows none of them.
 
-    client.py         read first: script calls, exchanges and subscriptions, with timeouts and no retries
+    client.py         script calls, exchanges and subscriptions, with timeouts and no retries
     factory.py        one client per configured server; fanout.py sends one request to all of them
     script.py         Lua scripts; common.lua is prepended to each
     keyspace.py       the names of a cluster's keys and channels
@@ -15,8 +15,8 @@
     problems.py       messages for connection failures; error_replies.py has those for error replies
     executable.py     lookup of the server executable
 
-Each feature keeps its requests beside its script, as `leader/election/heartbeat.py` does. Only
-`leader/election/rules` decides which votes count, and for how long.
+Read `client.py` first. Each feature keeps its requests beside its script, as `leader/election/heartbeat.py`
+does. Only `leader/election/rules` decides which votes count, and for how long.
 
 `error_replies.py` lists the commands that the ACL must allow. Servers log each denial, and
 `tests/integration/test_acl.py` uses that log to show that the permissions are minimal. `PING` and

@@ -1,1 +1,4 @@
-"""The output of status, history, health and demo as pure functions of the read model, and the top screen."""
+"""The output of status, history, health and demo as pure functions of the read model, and the top screen.
+
+Read `table.py` first, then `status_screen.py`. `top/` is the live screen, and `web/` the web page.
+"""

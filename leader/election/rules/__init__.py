@@ -48,7 +48,7 @@ written first, so the later claim finds it, or arrives afterwards and fails the 
 withdrawn when the job ends, so a late clock cannot start it again. The wait timeout is shorter than the gap,
 so a late waiter cannot either. A node rewrites its starts to an instance that lost them.
 
-The files, in reading order:
+Read `elector.py` first, and the other files in this order:
 
     elector.py            the state machine of one election
     tenure.py             one holder's stages, grants and deadline
