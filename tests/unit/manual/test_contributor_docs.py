@@ -2,6 +2,7 @@
 
 import ast
 import re
+import tomllib
 from functools import cache
 from pathlib import Path
 
@@ -87,3 +88,11 @@ def test_package_names_the_file_to_read_first(file: Path) -> None:
     assert re.search(r"Read\s`[\w/]+\.(py|md)`\sfirst", docstring)
     for name in re.findall(r"[\w/*]+\.(?:py|lua|md)\b", docstring):
         assert any(any(folder.glob(name)) for folder in (file.parent, PACKAGE, PROJECT)), name
+
+
+@pytest.mark.parametrize("document", DOCUMENTS)
+def test_prose_is_wrapped_at_the_width_of_the_code(document: str) -> None:
+    """Code blocks, table rows and a single long name cannot be wrapped."""
+    width = tomllib.loads((PROJECT / "pyproject.toml").read_text())["tool"]["ruff"]["line-length"]
+    lines = CODE_BLOCK.sub("", (PACKAGE / document).read_text()).splitlines()
+    assert [line for line in lines if len(line) > width and line[0] != "|" and " " in line.strip()] == []
