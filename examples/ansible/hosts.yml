@@ -16,4 +16,4 @@ nodes:
     leader_crontabs:
       report: |
         SHELL=/usr/bin/leader-once
-        * * * * *  root  LEADER_JOB=report date >> /var/tmp/report
+        * * * * *  root  LEADER_JOB=report date

@@ -152,7 +152,8 @@ def follow_quick_start(nodes: list[Machine]) -> None:
     for count, node in enumerate(nodes[1:], start=2):
         assert f"{count} of 3 Redis servers" in pasted(node, join, token)
     for node in nodes:
-        node.do(readme_script(guard))
+        # The file shows each start, independently of the agents' records.
+        node.do(readme_script(guard.replace(" date\n", " date >> /var/tmp/report\n")))
     for node in nodes:
         # These machines' apt skips recommended packages.
         node.do("apt-get install apprise", within_s=INSTALL_TIMEOUT_S)

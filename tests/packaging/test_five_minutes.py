@@ -47,6 +47,15 @@ server = HTTPServer(("127.0.0.1", 8099), Handler)
 print("listening")
 server.serve_forever()
 """
+SENDMAIL = "#!/bin/sh\nsed '1,/^$/d' >> /var/tmp/mail\n"
+"""Keeps the body of each mail from cron, which shows a start independently of the agents' records."""
+
+
+def start_cron(node: Machine) -> None:
+    """Start cron without the host's crontabs, and with a mailer."""
+    node.do("rm -f /etc/crontab /var/spool/cron/crontabs/* /usr/sbin/sendmail")
+    node.write("/usr/sbin/sendmail", SENDMAIL, 0o755)
+    node.do("systemctl start cron")
 
 
 def pasted(node: Machine, block: str, token: str) -> str:
@@ -59,7 +68,7 @@ def pasted(node: Machine, block: str, token: str) -> str:
 
 def run_minutes(nodes: list[Machine]) -> list[str]:
     """Return the hour and minute of every run on any machine."""
-    dates = "".join(node.run("cat /var/tmp/report").output for node in nodes)
+    dates = "".join(node.run("cat /var/tmp/mail").output for node in nodes)
     return re.findall(r"(\d\d:\d\d):\d\d", dates)
 
 
@@ -73,6 +82,18 @@ def assert_remote_change_needs_sudo(local: Machine, remote: Machine) -> None:
     assert remote.do("stat --format '%U %G %a' /etc/leader/leader.toml") == "root leader 640"
 
 
+def assert_daily_commands_work(nodes: list[Machine]) -> None:
+    """Assert that the README's "Daily use" starts, lists, shows and disables the quick start's job."""
+    until(lambda: any(node.succeeds("leader job run report") for node in nodes), "the leader runs the job")
+    (block,) = blocks("sh", "Daily use")
+    jobs, runs, logs, disable, _doctor, _top = block.splitlines()
+    node = nodes[-1]
+    assert "done" in node.do(runs)
+    assert re.search(r"\d\d:\d\d:\d\d UTC", node.do(logs))
+    node.do(disable)
+    assert "disabled" in node.do(jobs)
+
+
 def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> None:
     """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox.
 
@@ -83,7 +104,7 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
     with bare_machines(deb) as nodes:
         enable_ssh(nodes)
         for node in nodes:
-            node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
+            start_cron(node)
             node.do(readme_script(install))
         output = nodes[0].do(readme_script(set_up))
         assert "1 of 3 Redis servers" in output
@@ -123,3 +144,4 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
         assert len(minutes) == len(set(minutes))
         # The doctor rightly reports a server as critical if a stall outlasts its probe.
         until(lambda: "CRITICAL" not in observer.run("leader doctor").output, "nothing is critical")
+        assert_daily_commands_work(nodes)
