@@ -229,7 +229,8 @@ END
 leader config check
 
 aws s3 cp "s3://$bucket/crontabs.tar.gz" /root/crontabs.tar.gz
-tar --extract --file /root/crontabs.tar.gz --directory /etc/cron.d --no-same-owner --no-overwrite-dir
+# Cron ignores a file that belongs to another user, or that its group can write, as in many checkouts.
+tar --extract --file /root/crontabs.tar.gz --directory /etc/cron.d --no-same-owner --no-same-permissions --no-overwrite-dir
 
 # Add your own steps above this line. The file below marks the machine as ready, and leader-lifecycle does the rest.
 echo "$instance" >/etc/leader/instance-id

@@ -119,7 +119,7 @@ class GroupInstance:
         shutil.copy(package, self._shared / "bucket" / f"leader{package.suffix}")
         self.machine.do("rm -rf /root/cron.d; mkdir /root/cron.d")
         for name, text in crontabs.items():
-            self.machine.write(f"/root/cron.d/{name}", text)
+            self.machine.write(f"/root/cron.d/{name}", text, 0o664)  # as with Ubuntu's default umask
         self.machine.do(f"tar -cz --mtime=@1 -f {SHARED}/bucket/crontabs.tar.gz -C /root/cron.d .")
 
     def run_user_data(self, environment: str = "") -> None:
