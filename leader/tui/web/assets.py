@@ -40,7 +40,7 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
 .day { display: grid; grid-template-columns: fit-content(33%) 1fr; gap: 2px .5rem; font: 13px/20px system-ui }
 .day > * { overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
 .day > svg { height: 20px; max-width: none; border-bottom: 1px solid #8884 }
-.day svg[role] { overflow: visible }
+.day svg[role], .day .axis { overflow: visible }
 .sample { display: inline; width: 20px; height: 20px; vertical-align: middle }
 .symbols { font-size: 15px; stroke: currentColor; stroke-width: .6 }
 .unknown { fill: url(#hatch) }

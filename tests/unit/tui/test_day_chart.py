@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from leader.base.clock import utc_iso
-from leader.base.durations import HOUR_MS
+from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.snapshot import LeadershipHistoryView
 from leader.model.day_summary import SLOT_MS, SLOTS, DaySummary, SlotMark, first_slot_ms
 from leader.model.run_log import RunLogGap
+from leader.tui.web.day_axis import DayAxis
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST
 from tests.unit.tui.job_examples import WALL_MS
 from tests.unit.tui.test_page import DATA, MANY_JOBS, Element, parse_page
@@ -105,3 +106,46 @@ def test_picture_has_the_listed_jobs_and_local_hours(set_time_zone) -> None:
     found = rows({"search": "job-24"}, jobs=MANY_JOBS)
     assert list(found) == ["IST", "leader", *(f"job-24{digit}" for digit in range(10))]
     assert found["IST"].texts("text") == ["16:00", "20:00", "00:00", "04:00", "08:00", "12:00"]
+
+
+def log_since(start_ms: int, **changes) -> DaySummary:
+    """Return the summary of a log that begins at this time."""
+    return replace(EMPTY, gaps=(RunLogGap(0, start_ms),), **changes)
+
+
+@pytest.mark.parametrize(
+    ("minutes", "title", "labels"),
+    [
+        (2, "Since 07:50", ["07:50", "now"]),
+        (50, "Since 07:02", ["07:15", "07:30", "07:45"]),
+        (590, "Since 22:02 yesterday", ["00:00", "02:00", "04:00", "06:00"]),
+    ],
+)
+def test_axis_begins_where_the_log_begins(minutes: int, title: str, labels: list[str]) -> None:
+    """Nothing is hatched, and the band has room for the leader's name."""
+    start_ms = WALL_MS - minutes * MINUTE_MS
+    history = LeadershipHistoryView((replace(PAST[0], node="c", began=utc_iso(start_ms)),), ())
+    found = rows(day=log_since(start_ms), history=history)
+    assert spans(found["archive"]) == []
+    assert (found["UTC"].texts("text"), found["leader"].texts("text")) == (labels, ["c"])
+    assert title in parse_page(replace(DATA, day=log_since(start_ms))).texts("h2")
+
+
+def test_axis_includes_a_failure_from_before_the_log_began() -> None:
+    """The time around it stays unknown."""
+    marks = {"archive:default": bytes(SLOTS - 10) + bytes([SlotMark.FAILED])}
+    row = rows(day=log_since(ago(1), marks=marks))["archive"]
+    assert 4 < float(row.find("text")[0].attributes["x"][:-1]) < 6
+    assert [style for style, *_ in spans(row)] == ["unknown"]
+
+
+@pytest.mark.parametrize("age_ms", [0, 1, 2, SLOT_MS, 5 * HOUR_MS + 1, 24 * HOUR_MS - 1])
+@pytest.mark.parametrize("offset_ms", [0, 1, SLOT_MS - 1])
+def test_first_and_last_slot_stay_wide_enough_for_a_mark(age_ms: int, offset_ms: int) -> None:
+    """The log may begin at the very end of a slot, and the last slot may have just begun."""
+    now_ms = WALL_MS // SLOT_MS * SLOT_MS + offset_ms
+    axis = DayAxis.for_summary(log_since(now_ms - age_ms, now_ms=now_ms), now_ms)
+    for at_ms in (now_ms - age_ms, now_ms):
+        start_ms = at_ms // SLOT_MS * SLOT_MS
+        assert axis.percent(start_ms + SLOT_MS) - axis.percent(start_ms) > 1
+    assert len(list(axis.labels())) >= 2
