@@ -1,15 +1,21 @@
 """The agent's status page in a real browser: it is readable, and loads no other resource."""
 
 from collections.abc import Iterator
+from dataclasses import replace
+from urllib.parse import quote
 
 import pytest
 
+from leader.tui.web.model import WebPageQuery
+from leader.tui.web.page import write_page
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import Page, browser
 from tests.support.job_api import run_job
 from tests.support.polling import until
 from tests.support.ports import free_port
+from tests.unit.tui.job_examples import JOBS, LINE
+from tests.unit.tui.test_page import DATA
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("chromium"), pytest.mark.timeout(180)]
 REFRESH_TIMEOUT_S = 50
@@ -117,7 +123,27 @@ def test_picture_marks_the_failure_and_its_problem_links_to_all_runs(
     assert page.value("document.querySelectorAll('.day a').length") == 3
     mark = page.value("document.querySelector('.day .symbols').getBoundingClientRect().toJSON()")
     assert mark["width"] >= 8
-    assert 0.85 * width < mark["right"] <= width
+    row = page.value("document.querySelector('.day svg[role]').getBoundingClientRect().toJSON()")
+    assert row["left"] < mark["right"] <= width
+    assert page.value("document.querySelector('.day').previousSibling.textContent").startswith("Since ")
     page.value("document.querySelector('header a').click()")
     page.wait_for("Page.loadEventFired", times=2)
     assert page.value("document.querySelectorAll('.runs tbody tr').length") == 12
+
+
+@pytest.mark.parametrize("width", [360, 960, 1160, 1600])
+@pytest.mark.parametrize("minutes", ["0,30", ",".join(map(str, range(60)))], ids=["usual", "long"])
+def test_long_path_wraps_no_cell_and_widens_no_page(page: Page, width: int, minutes: str) -> None:
+    """The rows are as high as with a short path. A disabled job's note is never cut off."""
+    heights = []
+    for file in ("/etc/crontab", "/etc/cron.d/" + "billing-and-reports-" * 8):
+        line = replace(LINE, file=file, schedule=f"{minutes} 8-18 * * 1-5")
+        jobs = tuple(replace(job, lines=(line,), recent=job.recent * 3) for job in JOBS.jobs)
+        html = write_page(replace(DATA, jobs=replace(JOBS, jobs=jobs)), WebPageQuery(every=0))
+        page.open(f"data:text/html,{quote(html)}", width, "light")
+        assert page.value(PAGE_WIDTH) <= width
+        assert page.value(CLIPPED_TEXTS) == []
+        assert page.value("document.querySelector('.jobs small').getBoundingClientRect().right") <= width
+        rows = "[...document.querySelectorAll('.jobs tr:not(:has(small))')]"
+        heights.append(page.value(f"{rows}.map(row => row.offsetHeight)"))
+    assert heights[0] == heights[1]

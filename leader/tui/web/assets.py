@@ -8,6 +8,9 @@ STYLE = """
 body { margin: 0 auto; max-width: 90rem; padding: 1rem; overflow-wrap: anywhere }
 header { border-left: .4rem solid; padding: .5rem 1rem; background: #8881 }
 header p { color: CanvasText }
+header .dim { font-size: 13px }
+.remedy { margin-left: 1rem }
+.remedy code { padding: 0 .4rem; background: #8883; font-size: 1rem; font-weight: bold }
 h1 { font-size: 1.25rem; margin: 0 }
 h2 { font-size: 1.1rem; margin: 1.5rem 0 .25rem }
 p { margin: .25rem 0; white-space: pre-wrap }
@@ -53,7 +56,7 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
   .jobs th, .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
   .jobs td:first-child { min-width: 12rem }
-  .jobs td:nth-child(7) { max-width: 9rem }
+  .jobs td:nth-child(7) { max-width: 15rem }
   .jobs td:first-child, .jobs small { max-width: 17rem }
   .notes td:last-child { min-width: 15rem }
 }
@@ -75,8 +78,14 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .jobs td:nth-child(6) { grid-area: next; text-align: right }
   .jobs td:is(:nth-child(5), :nth-child(7)) { display: none }
   .jobs small { white-space: normal }
-  .jobs small.dim { display: inline; margin-left: .5em; white-space: nowrap }
+  .jobs .election { display: inline; margin-left: .5em; white-space: nowrap }
   small { font-weight: normal }
+}
+@media not (max-width: 72rem) {
+  .jobs td:nth-child(3) { min-width: 10.5vw; white-space: normal }
+  .unwrapped { display: block; width: max-content; max-width: min(15vw, 15rem) }
+  .location { display: inline-grid; grid-template-columns: minmax(3rem, auto) auto; white-space: nowrap }
+  .location span { overflow: hidden; text-overflow: ellipsis }
 }
 @media (max-width: 72rem) { .jobs :is(th, td):last-child { display: none } }
 @media (max-width: 30rem) { svg .duration { font-size: 9px } .day tspan { display: none } }

@@ -6,8 +6,9 @@ from dataclasses import replace
 from functools import lru_cache
 
 from leader.base.sanitize import printable
+from leader.problems.kinds import ProblemKind
 from leader.problems.safeguards import SafeguardReport, SafeguardState
-from leader.tui.formatting import cell
+from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.history import incident_table, leadership_table
 from leader.tui.job_list import (
     RUN_MARKS_LEGEND,
@@ -19,7 +20,7 @@ from leader.tui.job_list import (
 from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
 from leader.tui.safeguards import safeguard_table
 from leader.tui.services import service_lines
-from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
+from leader.tui.status import election_table, headline, instance_table, node_table, quorum_line, summary_lines
 from leader.tui.table import StyledText
 from leader.tui.web.day_chart import day_chart
 from leader.tui.web.markup import Html, element, join, legend, start_tag, styled, table, table_section
@@ -37,11 +38,16 @@ GROUP_LABELS = {
     JobGroup.RUNNING: StyledText("running", "green"),
     JobGroup.WAITING: StyledText("waiting", "yellow"),
     JobGroup.RECOVERED: StyledText("recovered", "yellow"),
-    JobGroup.DISABLED: StyledText("disabled", "yellow"),
+    JobGroup.DISABLED: StyledText("disabled", NOTE_STYLE),
     JobGroup.OK: StyledText("ok", "green"),
     JobGroup.NO_RESULT: StyledText("without a result", "dim"),
     JobGroup.REMOVED: StyledText("removed", "dim"),
 }
+OUTAGE_LABELS = GROUP_LABELS | {
+    JobGroup.RUNNING: StyledText("last seen running"),
+    JobGroup.OK: StyledText("last seen ok", "dim"),
+}
+"""Without a majority or a leader, no count is green: a job may not start, and its status may be old."""
 
 
 def search_form(data: WebPageData, query: WebPageQuery) -> Html:
@@ -66,12 +72,14 @@ def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
             styled("p", line) for line in service_lines(data.services, with_election=len(view.elections) > 1)
         )
     yield from _job_section(data, query) if data.jobs.jobs else day_chart(data, (), query)
+    # The verdict explains a lost majority, so these sections do not repeat it.
+    lacks_majority = any(problem.kind == ProblemKind.NO_MAJORITY for problem in data.verdict.problems)
     if data.safeguards:
-        yield from _safeguard_section(data.safeguards)
+        yield from _safeguard_section(data.safeguards, explain_unknown=not lacks_majority)
     yield element("h2", "Cluster")
-    yield from (
-        styled("p", line) for line in (headline(view), *summary_lines(view)) if isinstance(line, StyledText)
-    )
+    for line in (headline(view), *summary_lines(view)):
+        if isinstance(line, StyledText) and not (lacks_majority and line == quorum_line(view)):
+            yield styled("p", line)
     yield table_section("Elections", election_table(view))
     yield table_section("Redis servers", instance_table(view))
     yield table_section("Nodes", node_table(view))
@@ -79,13 +87,16 @@ def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     yield table_section("Incidents", incident_table(history.incidents))
 
 
-def _safeguard_section(report: SafeguardReport) -> Iterator[Html]:
-    """Render a table of the safeguards that are not on, and name the others."""
-    others = tuple(safeguard for safeguard in report.safeguards if safeguard.state != SafeguardState.ON)
+def _safeguard_section(report: SafeguardReport, *, explain_unknown: bool) -> Iterator[Html]:
+    """Render a table of the safeguards whose state needs a reason, and name the others."""
+    named = (SafeguardState.ON,) if explain_unknown else (SafeguardState.UNKNOWN, SafeguardState.ON)
+    others = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in named)
     table_data = safeguard_table(replace(report, safeguards=others))
     yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
-    if titles := [safeguard.title for safeguard in report.with_state(SafeguardState.ON)]:
-        yield element("p", element("span", "on", class_="green"), f": {', '.join(titles)}")
+    for state in named:
+        if titles := [safeguard.title for safeguard in report.with_state(state)]:
+            label = element("span", state, class_="green" if state is SafeguardState.ON else "dim")
+            yield element("p", label, f": {', '.join(titles)}")
 
 
 def _job_section(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
@@ -114,9 +125,9 @@ def _job_section(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
 
 
 def _group_counts(jobs: Sequence[JobStatusPresenter]) -> Html:
-    counts = Counter(job.group() for job in jobs)
-    labels = ((counts[group], label) for group, label in GROUP_LABELS.items() if counts[group])
-    spans = (element("span", f"{count} {label.text}", class_=label.style) for count, label in labels)
+    ordered = sorted(jobs, key=JobStatusPresenter.group)
+    counts = Counter((OUTAGE_LABELS if job.is_in_outage else GROUP_LABELS)[job.group()] for job in ordered)
+    spans = (element("span", f"{count} {label.text}", class_=label.style) for label, count in counts.items())
     return element("div", *spans, class_="inline-list")
 
 
@@ -136,10 +147,10 @@ def _pagination(query: WebPageQuery, start: int, total: int) -> Html:
 def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: bool) -> list[StyledText | Html]:
     status = job.status
     notes = (
-        StyledText(f"election {status.election}" if with_election else "", "dim"),
-        StyledText(unlisted_problem(job), "red"),
-        StyledText(job.describe_disable(), "yellow"),
-        StyledText(DIFFERENCE_NOTE if job.difference else "", "yellow"),
+        StyledText(f"election {status.election}" if with_election else "", "dim election"),
+        StyledText(unlisted_problem(job), "yellow" if job.group() is JobGroup.SLOW else "red"),
+        StyledText(job.describe_disable(), NOTE_STYLE),
+        StyledText(DIFFERENCE_NOTE if job.difference else "", NOTE_STYLE),
     )
     link = element(
         "a", printable(status.job), href=query.job_url(status.job), class_="bold" if job.problem else ""
@@ -149,12 +160,25 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
         join([link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
         marks if status.recent else cell(""),
         job.result(),
-        cell(job.describe_run()),
+        _unwrapped(job.describe_run()),
         job.duration(job.displayed_run),
         job.next_run(),
-        cell(job.schedule),
-        cell(job.location),
+        _unwrapped(job.schedule),
+        _location(printable(job.location)),
     ]
+
+
+def _unwrapped(text: str) -> StyledText | Html:
+    """Return a cell that does not wrap to make room for the crontab's path."""
+    return element("span", printable(text), class_="unwrapped") if text else cell("")
+
+
+def _location(location: str) -> StyledText | Html:
+    """Return a cell for FILE:LINE, in which the browser shortens only the file's name."""
+    if not location:
+        return cell("")
+    file, colon, number = location.rpartition(":")
+    return element("span", element("span", file), colon + number, class_="location", title=location)
 
 
 @lru_cache(maxsize=32)  # bounded, because other nodes supply the states

@@ -5,11 +5,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.problems.model import MAX_LISTED_NAMES
-from leader.tui.formatting import cell
+from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.jobs import cluster_warnings
 from leader.tui.local_time import local_time
 from leader.tui.verdict import (
-    REMINDER_STYLE,
     SEVERITY_COLOURS,
     VerdictMessage,
     verdict_messages,
@@ -28,16 +27,14 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
     title = f"{verdict.severity.name} - leader: {data.view.cluster}" + (
         f", job {query.job}" if query.job else ""
     )
-    # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
-    problems = [_with_links(message, data, query) for message in verdict_messages(verdict)]
-    messages = [] if query.job else problems or verdict_sentences(verdict, is_terminal=True)
     warnings = cluster_warnings(data.jobs, verdict.problems if query.job else ())
     header = element(
         "header",
         styled("h1", cell(verdict.headline)),
-        *(element("p", message) for message in messages),
+        # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
+        *(() if query.job else _verdict_paragraphs(data, query)),
         *(styled("p", warning) for warning in warnings),
-        styled("p", cell(verdict.reminders, REMINDER_STYLE)) if verdict.reminders else "",
+        styled("p", cell(verdict.reminders, NOTE_STYLE)) if verdict.reminders else "",
         _refresh_line(data, query),
         id="summary",
         class_=SEVERITY_COLOURS[verdict.severity],
@@ -55,6 +52,20 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
     return join(
         [Html("<!doctype html>"), element("html", element("head", *_head(title, query)), body, lang="en")]
     )
+
+
+def _verdict_paragraphs(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    """Describe the problems, or else who leads. Only the worst problem is bold and has its command."""
+    messages = verdict_messages(data.verdict)
+    if not messages:
+        yield from (element("p", text) for text in verdict_sentences(data.verdict, is_terminal=True))
+    for message in messages:
+        is_worst = message is messages[0]
+        style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
+        yield element("p", _with_links(message, data, query), class_=style)
+        yield from (element("p", detail, class_="remedy") for detail in message.details)
+        if is_worst and message.command:
+            yield element("p", "run ", element("code", message.command), class_="remedy")
 
 
 def _with_links(message: VerdictMessage, data: WebPageData, query: WebPageQuery) -> str:

@@ -11,7 +11,8 @@ from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrCl
 from leader.model.gap import late_nonce_prefix
 from leader.model.job_status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
 from leader.model.run_log import RunListing
-from leader.model.services import ServiceStatus
+from leader.model.services import ServiceReport, ServiceState, ServiceStatus, service_statuses
+from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
 from leader.problems.safeguards import Safeguard, SafeguardReason, SafeguardReport
 from leader.problems.verdict import Verdict
@@ -314,3 +315,62 @@ def test_job_page_lists_logged_runs_of_its_election_or_says_that_the_log_is_down
         page = parse_page(replace(data, runs=runs), job="send-mails")
         assert [row["Run"] for row in page.rows()] == ids
         assert ("the run log is not available" in page.text) is (runs is None)
+
+
+def styles(parent: Element, tag: str) -> dict[str, str | None]:
+    """Return the class of each descendant with this tag, by its text."""
+    return {each.text: each.attributes.get("class") for each in parent.find(tag)}
+
+
+def test_worst_problem_is_bold_with_its_command_and_notes_are_dim() -> None:
+    """A slow run is not red, which would outshine the failure."""
+    failed = replace(PROBLEMS.problems[0], command="leader job logs send-mails")
+    slow = Problem("slow", "archive is slow", election="default", job="archive", command="leader jobs")
+    problems = replace(PROBLEMS, problems=(failed, slow))
+    page = parse_page(replace(DATA, problems=problems, reminders="report left all crontabs"))
+    header = page.find("header")[0]
+    assert list(styles(header, "p").values()) == ["bold yellow", "remedy", "yellow", "dim", "dim"]
+    assert header.texts("code") == [failed.command]
+    assert list(styles(page, "small").values()) == ["yellow", "dim"]
+    assert styles(page, "span")["1 disabled"] == "dim"
+
+
+def test_lost_majority_is_named_once_with_its_remedy() -> None:
+    """The safeguards and the cluster's summary do not repeat it."""
+    problems = (
+        Problem("no-majority", "no majority", "critical"),
+        Problem("no-leader", "this node sees no majority", "critical", election="default"),
+        Problem(ProblemKind.SERVER_DOWN, "b refuses the connection; start it", subject="b"),
+    )
+    unknown = Safeguard("alert-delivery", "unknown", (SafeguardReason("this node sees no majority"),))
+    view = replace(HEALTHY, tolerates=-1, verdict="no majority")
+    report, safeguards = replace(PROBLEMS, problems=problems), SafeguardReport("a", 0, (unknown,))
+    page = parse_page(WebPageData(view, LeadershipHistoryView((), ()), JOBS, report, safeguards))
+    assert page.text.count("majority") == 1
+    assert page.find("header")[0].texts("p")[1:3] == [problems[2].message, "run leader doctor"]
+    assert "unknown: alert delivery" in page.texts("p")
+
+
+@pytest.mark.parametrize(
+    ("kind", "election", "counts", "next_run"),
+    [
+        ("no-majority", "", {"1 last seen ok": "dim"}, "unknown"),
+        ("no-leader", "default", {"1 last seen ok": "dim"}, "unknown"),
+        ("no-leader", "reports", {"1 ok": "green"}, "in 1h"),
+    ],
+)
+def test_job_in_an_outage_has_no_green_count_and_no_countdown(kind, election, counts, next_run) -> None:
+    """Another election's outage does not affect it."""
+    jobs = replace(JOBS, jobs=(replace(SCHEDULED, recent=("done",), last_result=DONE),))
+    problems = replace(PROBLEMS, problems=(Problem(kind, "outage", "critical", election=election),))
+    page = parse_page(replace(DATA, jobs=jobs, problems=problems))
+    assert (styles(page.find("div")[0], "span"), page.rows()[0]["Next run"]) == (counts, next_run)
+
+
+def test_service_that_runs_elsewhere_failed_earlier() -> None:
+    """Its line has no colour."""
+    running = ServiceReport("default", "worker", ServiceState.RUNNING, is_stable=True)
+    failing = ServiceReport("default", "worker", ServiceState.FAILING, exit_code=3, failed_ms=WALL_MS)
+    services = service_statuses({"a": (running,), "b": (failing,)}, {"default": "a"})
+    lines = styles(parse_page(replace(DATA, services=services)), "p")
+    assert lines["service worker of default is running on a; failed earlier on b"] is None
