@@ -28,6 +28,8 @@ BARS = {
 MAX_BANDS, MAX_LEADERSHIPS, MAX_GAPS = 5, 100, 5
 MIN_SPAN_PERCENT = 0.4
 MIN_LABELLED_PERCENT = 4
+MAX_BAR_PERCENT = 2
+"""On a short axis, a bar as wide as its slot would look like a run's duration, and outshine a failure."""
 MAX_SUMMARY_AGE_MS = 2 * MINUTE_MS
 HATCH = Html(
     '<pattern id="hatch" width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)">'
@@ -55,7 +57,8 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
         rows += element("b", name), element("svg", *_band(data, election, axis), class_="band")
     gaps = join(_gaps(summary, axis))
     # All rows share these, since formatting each row's numbers would hold up the agent's event loop.
-    slots = list(pairwise(map(axis.percent, axis.slot_edges_ms())))
+    edges = pairwise(map(axis.percent, axis.slot_edges_ms()))
+    slots = [((left + right) / 2, min(right - left, MAX_BAR_PERCENT)) for left, right in edges]
     shapes = {mark: [_shape(mark, *slot) for slot in slots] for mark in SlotMark if mark}
     for job in jobs:
         link = element(
@@ -63,10 +66,11 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
         )
         rows += link, element("svg", gaps, *_runs(job, summary, axis, shapes), role="img")
     yield element("div", *rows, class_="day")
-    samples = {_name(mark): _marks(mark, [_shape(mark, 33, 67)]) for mark in reversed(SlotMark) if mark}
+    samples = {_name(mark): _marks(mark, [_shape(mark, 50, 33)]) for mark in reversed(SlotMark) if mark}
     for name, style in (("no leader", "nobody"), ("unknown", "unknown")):
         samples[name] = element("rect", width=16, height=20, class_=style)
-    yield legend(join([element("svg", shape, class_="sample"), name]) for name, shape in samples.items())
+    entries = (join([element("svg", shape, class_="sample"), name]) for name, shape in samples.items())
+    yield legend([*entries, "(one mark per quarter of an hour)"])
 
 
 def _name(mark: SlotMark) -> str:
@@ -149,13 +153,12 @@ def _runs(
     yield element("title", "; ".join(reversed(latest)) or "no known runs")
 
 
-def _shape(mark: SlotMark, left: float, right: float) -> str:
-    """Return a symbol's position or a bar's path, for the slot between these percentages."""
-    middle = (left + right) / 2
+def _shape(mark: SlotMark, middle: float, max_width: float) -> str:
+    """Return a symbol's position or a bar's path. The arguments are percentages of the row."""
     if mark not in BARS:
         return f"{middle:.1f}%"
     _, share, height = BARS[mark]
-    width = round(10 * share * (right - left))  # paths count in thousandths of the row
+    width = round(10 * share * max_width)  # paths count in thousandths of the row
     return f"M{10 * middle - width / 2:.0f} 18h{width}v-{height}h-{width}z"
 
 

@@ -149,3 +149,10 @@ def test_first_and_last_slot_stay_wide_enough_for_a_mark(age_ms: int, offset_ms:
         start_ms = at_ms // SLOT_MS * SLOT_MS
         assert axis.percent(start_ms + SLOT_MS) - axis.percent(start_ms) > 1
     assert len(list(axis.labels())) >= 2
+
+
+def test_bar_stays_narrow_on_a_short_axis() -> None:
+    """Its slot fills the row, of which the bar takes 16 thousandths."""
+    marks = {"archive:default": bytes(SLOTS - 1) + bytes([SlotMark.DONE])}
+    row = rows(day=log_since(WALL_MS - MINUTE_MS, marks=marks))["archive"]
+    assert row.find("path")[0].attributes["d"] == "M492 18h16v-5h-16z"
