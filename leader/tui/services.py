@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from leader.model.services import ServiceState, ServiceStatus
+from leader.base.durations import format_duration
+from leader.model.services import FAILING_MARK_MS, ServiceState, ServiceStatus
 from leader.problems.model import list_names
 from leader.tui.formatting import cell
 from leader.tui.table import StyledText
@@ -13,21 +14,15 @@ def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> 
     for service in services:
         name = f"{service.name} of {service.election}" if with_election else service.name
         parts = [f"service {name} {_describe_leader(service)}"]
-        others = {state: service.nodes_in_state(state) for state in ServiceState}
-        parts += (
-            f"{_describe_follower(service, state)} on {list_names(nodes)}"
-            for state, nodes in others.items()
-            if nodes
-        )
+        states = filter(service.nodes_in_state, ServiceState)
+        parts += (_describe_followers(service, state) for state in states)
         yield cell("; ".join(parts), _style(service))
 
 
 def brief_service(service: ServiceStatus) -> StyledText:
     """Describe a service on its leader, and on other nodes only if it has failed there."""
     failing = service.nodes_in_state(ServiceState.FAILING)
-    elsewhere = (
-        f", {_describe_follower(service, ServiceState.FAILING)} on {list_names(failing)}" if failing else ""
-    )
+    elsewhere = f", {_describe_followers(service, ServiceState.FAILING)}" if failing else ""
     return cell(f"{service.name} {_describe_leader(service)}{elsewhere}", _style(service))
 
 
@@ -39,9 +34,12 @@ def _style(service: ServiceStatus) -> str:
     return "" if _is_running(service) else "yellow"
 
 
-def _describe_follower(service: ServiceStatus, state: ServiceState) -> str:
-    """Name a follower's state. It starts no service, so its failure dates from when it led."""
-    return "failed earlier" if state is ServiceState.FAILING and _is_running(service) else state
+def _describe_followers(service: ServiceStatus, state: ServiceState) -> str:
+    """Name the followers in a state. They start no service, so a failure dates from when they led."""
+    nodes = list_names(service.nodes_in_state(state))
+    if state is ServiceState.FAILING and _is_running(service):
+        return f"failed earlier on {nodes} (shown for {format_duration(FAILING_MARK_MS)})"
+    return f"{state} on {nodes}"
 
 
 def _describe_leader(service: ServiceStatus) -> str:

@@ -70,7 +70,7 @@ def test_alert_ends_only_with_proof(reports, changes, resolution):
     ("reports", "leader", "text"),
     [
         ({"a": (STABLE,), "b": (WAITING,)}, "a", "is running on a; waiting on b"),
-        ({"a": (STABLE,), "b": (FAILING,)}, "a", "is running on a; failed earlier on b"),
+        ({"a": (STABLE,), "b": (FAILING,)}, "a", "is running on a; failed earlier on b (shown for 1h)"),
         ({"a": (FAILING,), "b": (FAILING,)}, "a", "is failing on a (exit code 3); failing on b"),
         ({"a": (WAITING,)}, "a", "has not started yet on a"),
         ({"a": (FAILING,)}, "a", "is failing on a (exit code 3)"),
