@@ -97,7 +97,10 @@ def format_report(
     If something is wrong, a terminal gets neither of them, so that the verdict does not scroll away.
     """
     detailed = [finding for finding in found if is_verbose or finding.severity is not FindingSeverity.INFO]
-    heading = list(verdict_lines(verdict, with_commands=True)) if verdict else []
+    # The doctor's own findings say why servers have no vote, unless only the agent fails to reach them.
+    critical_groups = {group_of(finding) for finding in found if finding.severity is FindingSeverity.CRITICAL}
+    with_details = GROUPS["instance"] not in critical_groups
+    heading = list(verdict_lines(verdict, with_commands=True, with_details=with_details)) if verdict else []
     # The agent's own headline would say OK above a fault that only the doctor sees.
     if needs_attention(found):
         heading[:1] = [_headline_with_findings(found, verdict)]

@@ -83,12 +83,15 @@ def _server_faults(verdict: Verdict) -> tuple[str, ...]:
     return tuple(printable(each.message) for each in verdict.problems if each.kind == ProblemKind.SERVER_DOWN)
 
 
-def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[StyledText]:
+def verdict_lines(
+    verdict: Verdict, *, with_commands: bool = False, with_details: bool = True
+) -> Iterator[StyledText]:
     """Yield the first lines of a command's output: the headline, the problems and any reminders."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
     for message in verdict_messages(verdict):
         yield StyledText(f"- {message.terminal_text(verdict.view)}", message.style, f"- {message.text}")
-        yield from (StyledText(f"  {detail}") for detail in message.details)
+        if with_details:
+            yield from (StyledText(f"  {detail}") for detail in message.details)
         # Only the doctor shows commands, and it has already run the checks of these two.
         if with_commands and message.command not in ("", "leader doctor", "leader status"):
             yield StyledText(f"      do:  {message.command}")

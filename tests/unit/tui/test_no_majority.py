@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from leader.cli.doctor import format_report
+from leader.doctor import DoctorFinding, FindingSeverity
 from leader.problems.model import Problem
 from leader.tui.job_list import summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_state_lines, piped_job_table
@@ -57,3 +59,12 @@ def test_next_run_has_no_countdown_during_an_outage(kind, election, expected):
     assert render(piped_job_table([job]), width=None) == render(
         piped_job_table(summarize_jobs(report)), width=None
     )
+
+
+def test_doctor_does_not_repeat_its_diagnosis_of_a_server_in_the_verdict():
+    """Its finding also has the reason and the fix."""
+    fault = NO_MAJORITY.instances[-1].problem
+    finding = DoctorFinding(
+        severity=FindingSeverity.CRITICAL, code="instance-refused", what=fault, why="", remedy="start it"
+    )
+    assert render(*format_report([finding], [], verdict_of(NO_MAJORITY)), width=200).count(fault) == 1
