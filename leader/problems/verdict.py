@@ -52,6 +52,8 @@ class Verdict:
     def folded_problems(self) -> list[Problem]:
         """The problems for a screen. A lost majority is one, and so are all lost runs, which come last."""
         problems = fold_lost_majority(self.problems)
+        # Screens stress the first problem. Jobs arrive by name, so a slow one could precede a failed one.
+        problems.sort(key=lambda p: (-severity_of(p), p.properties.is_past, p.kind == ProblemKind.SLOW))
         lost = [problem for problem in problems if problem.kind == ProblemKind.LOST_RUNS]
         others = [problem for problem in problems if problem.kind != ProblemKind.LOST_RUNS]
         return [*others, _fold_lost_runs(lost)] if len(lost) > 1 else [*others, *lost]

@@ -37,7 +37,7 @@ def _style(service: ServiceStatus) -> str:
 def _describe_followers(service: ServiceStatus, state: ServiceState) -> str:
     """Name the followers in a state. They start no service, so a failure dates from when they led."""
     nodes = list_names(service.nodes_in_state(state))
-    if state is ServiceState.FAILING and _is_running(service):
+    if state is ServiceState.FAILING and (_is_running(service) or not service.leader):
         return f"failed earlier on {nodes} (shown for {format_duration(FAILING_MARK_MS)})"
     return f"{state} on {nodes}"
 

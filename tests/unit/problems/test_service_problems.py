@@ -77,6 +77,7 @@ def test_alert_ends_only_with_proof(reports, changes, resolution):
         ({"a": (), "b": (WAITING,)}, "a", "is absent on a; waiting on b"),
         ({"b": (WAITING,)}, "a", "may be running on a, which reports no services; waiting on b"),
         ({"b": (WAITING,)}, "", "has no leader; waiting on b"),
+        ({"b": (FAILING,)}, "", "has no leader; failed earlier on b (shown for 1h)"),
     ],
 )
 def test_status_line_begins_with_the_state_on_the_leader(reports, leader, text):

@@ -42,3 +42,11 @@ def test_disable_without_an_end_names_the_command_that_ends_it(name: str, argume
     for note in (next(job_notes([job])), job_state_lines(job)[0]):
         assert note.text.endswith(f"until `leader job enable {argument}`")
         assert note.style == job.next_run().style == "dim"
+
+
+def test_failed_job_precedes_a_slow_one() -> None:
+    """The agent lists them by name."""
+    report = replace(
+        PROBLEMS, problems=(Problem("slow", "archive is slow", job="archive"), *PROBLEMS.problems)
+    )
+    assert [problem.kind for problem in Verdict(HEALTHY, report).folded_problems] == ["failed", "slow"]
