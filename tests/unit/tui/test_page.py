@@ -373,4 +373,4 @@ def test_service_that_runs_elsewhere_failed_earlier() -> None:
     failing = ServiceReport("default", "worker", ServiceState.FAILING, exit_code=3, failed_ms=WALL_MS)
     services = service_statuses({"a": (running,), "b": (failing,)}, {"default": "a"})
     lines = styles(parse_page(replace(DATA, services=services)), "p")
-    assert lines["service worker of default is running on a; failed earlier on b"] is None
+    assert lines["service worker of default is running on a; failed earlier on b (shown for 1h)"] is None
