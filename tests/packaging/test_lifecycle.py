@@ -211,7 +211,7 @@ def test_documented_downgrade_and_purge_delete_the_logged_output(
 ) -> None:
     """The term and the list of runs survive the way to version 0.5 and back, and logging stays off."""
     released, step = build_released_package("8675ac3c", deb, tmp_path), "leader config unset jobs.log_output"
-    assert f"`{step}`" in (PROJECT / "leader/manual/guide/install.md").read_text()
+    assert f"`{step}`" in (PROJECT / "leader/manual/guide/upgrading.md").read_text()
     list_files = "find /var/lib -path '/var/lib/leader/*.db*' -printf '%f\\n'"
     install(host, deb)
     host.do("leader setup 10.0.0.11")
