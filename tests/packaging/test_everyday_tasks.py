@@ -64,7 +64,7 @@ def test_new_line_is_deployed_tested_corrected_and_followed(node: Machine) -> No
     assert {"rows", "failed", "done"} <= set(node.do(script_of("Following a run")).split())
 
 
-def test_alert_has_the_output_of_the_failed_job(node: Machine) -> None:
+def test_alert_has_the_output_of_the_failed_job_and_its_recovery_has_none(node: Machine) -> None:
     """The command works in the agent's sandbox, and also for a notification without a job."""
     node.write("/run/receiver.py", RECEIVER)
     node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
@@ -73,6 +73,10 @@ def test_alert_has_the_output_of_the_failed_job(node: Machine) -> None:
     node.do("leader config test-alert")
     assert node.run("leader once accounts -c 'echo no such table >&2; exit 3'").code == 3
     node.wait_for("leader", lambda: "no such table" in node.log("receiver"), "the alert arrives", 240)
+    node.do("leader once accounts --gap 1ms -- true")
+    node.wait_for("leader", lambda: "accounts has recovered" in node.log("receiver"), "it recovers", 240)
+    assert "no such table" in node.do("leader job logs accounts")
+    assert node.log("receiver").count("no such table") == 1
 
 
 def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(node: Machine) -> None:

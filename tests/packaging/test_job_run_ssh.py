@@ -12,8 +12,9 @@ from tests.e2e.terminal import INTERRUPT, Terminal, on_terminal
 from tests.packaging.bare import ADDRESSES
 from tests.packaging.machine import Machine
 from tests.packaging.released import build_released_package
-from tests.packaging.ssh_cluster import client_of, leader_and_follower
+from tests.packaging.ssh_cluster import client_of, leader_and_follower, type_on
 from tests.packaging.test_lifecycle import install, wait_for_leader
+from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
@@ -166,6 +167,40 @@ def test_nothing_is_forwarded_despite_ssh_config(leader: Machine, follower: Mach
 
     assert forwarded_by("ssh web1") == (True, True)
     assert forwarded_by("leader job run report --ssh {}") == (False, False)
+
+
+@pytest.fixture
+def _default_ssh_config(leader: Machine, follower: Machine) -> Iterator[None]:
+    """Use the client's defaults, and restore the authorized keys afterwards."""
+    keys = leader.do("cat /etc/ssh/test_keys")
+    follower.write("/root/.ssh/config", "")
+    yield
+    follower.write("/root/.ssh/config", CARELESS_SSH_CONFIG)
+    leader.write("/etc/ssh/test_keys", f"{keys}\n")
+
+
+@pytest.mark.usefixtures("_default_ssh_config")
+def test_status_over_ssh_has_its_verdict_only_with_a_remote_terminal(follower: Machine) -> None:
+    """A local terminal is not enough."""
+    (command,) = blocks("sh", "Over SSH")
+    follower.run("leader job run report --ssh {}")
+    assert "report failed on web1" in type_on(follower, command)
+    assert "report failed on web1" not in type_on(follower, command.replace(" -t", ""))
+
+
+@pytest.mark.usefixtures("_default_ssh_config")
+@pytest.mark.parametrize(("options", "code"), [("restrict", 255), ("no-pty", 255), ("restrict,pty", 7)])
+def test_manual_run_needs_a_key_that_permits_a_terminal(
+    leader: Machine, follower: Machine, options: str, code: int
+) -> None:
+    """So does `ssh -t`. A change of the configuration works with any of these keys."""
+    leader.do(f"sed -i 's/^/{options} /' /etc/ssh/test_keys")
+    result = follower.run("leader job run report --ssh {}")
+    assert result.code == code, result
+    (command,) = blocks("sh", "Over SSH")
+    for output in (result.stderr, type_on(follower, f"{command.strip()} || true")):
+        assert ("PTY allocation request failed" in output) == (code == 255), output
+    assert "web1" in follower.do("leader config set jobs.users app --ssh web1")
 
 
 def test_leader_runs_the_job_without_ssh(leader: Machine) -> None:
