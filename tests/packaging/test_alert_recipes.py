@@ -128,8 +128,8 @@ def test_incident_is_resolved_only_after_the_last_recovery(node: Machine) -> Non
     wait_for_alert(lambda: len(requests_of(node)) == 2, "the alert follows the test alert")
     assert "pay failed" in requests_of(node)[1]["payload"]["custom_details"]["text"]
 
-    node.do("leader once pay --gap 1ms -- true")
-    wait_for_alert(lambda: "pay has recovered" in node.do("cat /run/leader/handled"), "one job recovers")
+    node.do("leader job clear pay")  # after a success, its recovery would wait for that of report
+    wait_for_alert(lambda: "pay was cleared" in node.do("cat /run/leader/handled"), "one alert ends")
     assert accepted_actions() == ["trigger", "trigger"]
 
     respond_with(node, 429)

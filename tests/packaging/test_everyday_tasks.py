@@ -1,15 +1,17 @@
-"""The recipes of the page "Everyday tasks", as typed on a packaged node.
+"""The recipes of the page "Everyday tasks" and similar ones, as typed on a packaged node.
 
 `virtual/test_everyday_tasks.py` has those that need several nodes or hours.
 """
 
+import re
+
 import pytest
 
 from tests.packaging.bare import readme_script
-from tests.packaging.installed import lead
+from tests.packaging.installed import lead, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_five_minutes import EXAMPLE_SERVER, LOCAL_SERVER, RECEIVER
-from tests.support.pages import blocks
+from tests.support.pages import GUIDE, blocks
 from tests.support.polling import until
 
 pytestmark = [
@@ -94,3 +96,31 @@ def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(nod
     assert node.do(call_all) == ""
     node.do(start)
     assert node.do(call_all).split() == ["busy", "new"]
+
+
+def test_redirections_store_what_the_manual_says(node: Machine) -> None:
+    """Each command of the table fails once and succeeds once, with both streams in one pipe as under cron."""
+    commands = re.findall(r"(?m)^\| `(leader once dump .*?)`", (GUIDE / "run-log.md").read_text())
+    node.write("/run/bin/pg_dump", "#!/bin/sh\necho data; echo error >&2; exit $CODE\n", 0o755)
+
+    def stored(number: int, code: int) -> list[str]:
+        job = f"dump-{number}-{code}"
+        command = commands[number].replace("dump", job, 1)
+        node.do(f"cd /run; (PATH=/run/bin:$PATH CODE={code} {command}) 2>&1 | cat")
+        return node.run(f"leader job logs {job} {'' if code else '--run last'}").output.split()
+
+    both, rows = ["data", "error"], range(len(commands))
+    assert [stored(row, 1) for row in rows] == [both, ["error"], both, []]
+    assert [stored(row, 0) for row in rows] == [both, ["error"], [], []]
+
+
+def test_leader_that_loses_a_required_mount_stops_leading(node: Machine) -> None:
+    """The command is from the checklist. The test machine needs /srv/shared, so another path is used."""
+    (command,) = re.findall(r"`(leader .*required_mounts .*?)`", (GUIDE / "operating.md").read_text())
+    node.do("mkdir /srv/data; mount -t tmpfs tmpfs /srv/data")
+    node.do(command.replace(SHARED, "/srv/data"))
+    wait_until_leader(node)
+    node.do("umount /srv/data")
+    until(lambda: node.run("leader is-leader").code == 1, "the node stops leading", 120, poll_s=1)
+    node.do("mount -t tmpfs tmpfs /srv/data")
+    wait_until_leader(node)
