@@ -79,6 +79,11 @@ class ShiftedNode:
         (line,) = (line for line in file.read_text().splitlines() if str(day) in line)
         return line.split()[1]
 
+    def wait_for_schedule_check(self) -> None:
+        """Wait until missed runs are detected, which begins when an agent has first run for a minute."""
+        is_saved = "grep -q ^schedule-checks /var/lib/leader/records-test.log"
+        until(lambda: self.machine.succeeds(is_saved), "the schedules are checked", TIMEOUT_S, poll_s=1)
+
     def states_on(self, day: date) -> list[str]:
         """Return the states of the report's runs on that day."""
         runs = json.loads(self.do(f"leader job runs report --on {day} --json"))["runs"]
@@ -105,7 +110,7 @@ def clock_changes() -> list[date]:
 
 @pytest.mark.parametrize("recipe", ["all-jobs", "one-job"])
 def test_report_runs_at_nine_in_new_york_across_both_clock_changes(shifted: ShiftedNode, recipe: str) -> None:
-    """Each day has one run in the history. After an outage, the run is found missed, and starts late."""
+    """Each day has one run in the history. Of two runs that an outage misses, the second starts late."""
     (commands,), (crontab,) = blocks("sh", SECTION), blocks("crontab", SECTION)
     if recipe == "all-jobs":
         shifted.machine.do(commands)
@@ -117,12 +122,15 @@ def test_report_runs_at_nine_in_new_york_across_both_clock_changes(shifted: Shif
         shifted.restart_before(at(day, 9) if recipe == "all-jobs" else at(day, 13).replace(tzinfo=UTC))
         assert shifted.wait_for_report(day) == "09:00"
 
-    shifted.restart_before(at(autumn + DAY, 11))
-    assert "11:00" <= shifted.wait_for_report(autumn + DAY) <= "11:05"
+    shifted.wait_for_schedule_check()
+    shifted.restart_before(at(autumn + 2 * DAY, 11))
+    assert "11:00" <= shifted.wait_for_report(autumn + 2 * DAY) <= "11:05"
     assert [shifted.states_on(day) for day in days] == [["done"]] * len(days)
-    assert shifted.states_on(autumn - 2 * DAY) == ["missed"]
-    assert "Nothing is wrong" in shifted.machine.do("leader doctor --offline --crontab /run/crontab", "nobody")
-    print(shifted.do("leader doctor || true"), shifted.do("leader job runs report"),shifted.do("leader status --safeguards"))
+    assert shifted.states_on(autumn + DAY) == ["missed"]
+    codes = [
+        finding["code"] for finding in json.loads(shifted.do("leader doctor --json || true"))["findings"]
+    ]
+    assert not [code for code in codes if code.startswith("crontab-") or "zone" in code]
 
 
 def test_zone_variables_in_a_crontab_move_no_job(shifted: ShiftedNode) -> None:
