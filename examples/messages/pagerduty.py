@@ -20,7 +20,7 @@ KINDS_WITHOUT_ALERT = {"incident", "lost-runs", "paused", "server-starting", "un
 def curl(*arguments: str, body: str = "") -> str:
     """Return the output of a request. Exit if it fails, so that the agent retries the notification."""
     command = ["curl", "--fail", "--silent", "--show-error", *arguments]
-    result = subprocess.run(command, input=body, stdout=subprocess.PIPE, text=True, check=False)
+    result = subprocess.run(command, input=body, stdout=subprocess.PIPE, text=True, check=False)  # noqa: S603
     if result.returncode:
         sys.exit(result.returncode)
     return result.stdout
