@@ -37,7 +37,7 @@ from leader.tui.top.following import (
 from leader.tui.top.header import DashboardHeaderData, render_header, verdict_text
 from leader.tui.top.job_dialog import JobDialog
 from leader.tui.top.model import DashboardStateCache
-from leader.tui.top.panes import PANES, DashboardPaneData, filter_and_sort
+from leader.tui.top.panes import PANES, DashboardPaneData, count_jobs, filter_and_sort
 from leader.tui.top.widgets import AsciiOutputFilter, HeaderWidget, LiveTable, PaneTable, update_if_changed
 
 REDRAW_INTERVAL_S = 0.5
@@ -61,10 +61,12 @@ Input, Input:focus { border: none; padding: 0; display: none; }
 #pane, #runs, .overview #lower { height: 1fr; }
 #header, .overview #head, .overview #verdict, .overview #tabs { display: none; }
 .overview #header { display: block; height: 0; }
-ModalScreen { align: center middle; background: ansi_default; }
+ModalScreen { background: ansi_default; }
+ConfirmationDialog { align: center middle; }
 .dialog { width: 56; height: auto; border: round; padding: 0 1; }
 .page { height: 1fr; background: ansi_default; scrollbar-size: 0 0; }
 .page Static, .hint { height: auto; }
+.footer { dock: bottom; }
 Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%; }
 .details { height: auto; max-height: 40%; margin: 0 0 1 0; }
 .failure { height: auto; max-height: 25%; }
@@ -211,7 +213,7 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
             title = columns[column].title + ("v" if reverse else "^")
             columns[column] = replace(columns[column], title=title, rank=0, implied_value="")
         table.styles.max_height = 2 * (1 + len(rows)) if has_nodes else self.size.height  # rows may wrap
-        table.show(columns, rows, dimmed=dimmed)
+        table.show(columns, rows, dimmed=dimmed, caption=count_jobs(len(rows), len(jobs)) if jobs else "")
         lower.display = has_nodes or has_events
         if lower.display:
             pane = PANES[NODES if has_nodes else EVENTS]

@@ -64,9 +64,9 @@ def safeguard_details(report: SafeguardReport | None) -> RenderableType:
     return TerminalReportRenderer([safeguard_table(report)])
 
 
-JOB_KEYS = "? help q quit enter open R run x disable/enable c clear"
-KEYS = "? help q quit enter open / filter s sort d step-down p pause u resume"
-OVERVIEW_KEYS = "? help q quit enter open / filter 1-5 panes p pause R run x disable"
+JOB_KEYS = "? help, q quit, enter open, R run, x disable/enable, c clear"
+KEYS = "? help, q quit, enter open, d step-down, p pause node, u resume, / filter, s sort"
+OVERVIEW_KEYS = "? help, q quit, enter open, R run, x disable, / filter, 1-5 panes, p pause node"
 HELP = f"""\
 0, escape             the overview;  back
 tab, shift+tab, 1-5   next, previous or that pane
@@ -84,9 +84,8 @@ g                     the safeguards, and why any is off
 
 
 def key_hints(line: str, width: int) -> Text:
-    """Style alternating keys and actions, with the keys in bold. Those beyond `width` are left out."""
-    words = line.split()
-    pairs = zip(words[::2], words[1::2], strict=True)
+    """Style hints such as "q quit, s sort", with the keys in bold. Those beyond `width` are left out."""
+    pairs = (hint.split(maxsplit=1) for hint in line.split(", "))
     hints = Text("  ").join(Text.assemble((key, "bold"), f" {action}") for key, action in pairs)
     return hints[: f"{hints.plain}  ".rfind("  ", 0, width + 2)]
 
@@ -121,7 +120,7 @@ class LiveDialog(ModalScreen[None]):
     def __init__(self, status_line: Callable[[], str] = str) -> None:
         super().__init__()
         self._status_line = status_line
-        self._footer = Static(classes="hint")
+        self._footer = Static(classes="hint footer")
 
     def on_screen_resume(self) -> None:
         """Draw at once when the dialog opens, or is uncovered."""

@@ -20,7 +20,8 @@ from leader.model.job_status import (
     decode_job_document,
 )
 from leader.model.run_log import ListedRun, RunListing
-from leader.tui.formatting import cell
+from leader.model.runs import RunState
+from leader.tui.formatting import cell, short_duration
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter, describe_state
 from leader.tui.jobs import BLANK, CrontabCommands, job_details
 from leader.tui.local_time import local_time, with_local_times
@@ -53,7 +54,7 @@ class JobDialog(LiveDialog):
         ("c", "app.clear_job"),
         ("question_mark", "app.help"),
     ]
-    KEYS = "escape back enter output R run x disable/enable c clear tab focus"
+    KEYS = "escape back, enter output, R run, x disable/enable, c clear, tab focus"
 
     def __init__(
         self,
@@ -103,6 +104,8 @@ class JobDialog(LiveDialog):
         self._show("#details", [part for part in details if part != BLANK])
         self._show("#notes", [cell(self._listing_note, "dim")] * bool(self._listing_note) + self._failure[:1])
         self._show("#failure", self._failure[1:])
+        # The titles and a blank line take two rows. A higher table would push the failure to the bottom.
+        self._table.styles.max_height = len(self._runs) + 2
         if job and self._runs:
             rows = LazyRows(
                 self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms, job.waiting_for))
@@ -127,8 +130,11 @@ class JobDialog(LiveDialog):
             )
 
     def _describe(self, name: str, run: ListedRun) -> StyledText:
-        run = self._runs.get(_run_key(run), run)
-        return cell(with_local_times(describe_run(name, run)), f"bold {STATE_STYLES.get(run.state, '')}")
+        run, job = self._runs.get(_run_key(run), run), self.find_job()
+        text = with_local_times(describe_run(name, run))
+        if job and run.state == RunState.RUNNING:
+            text += f", {short_duration(job.elapsed_ms(run))} so far"
+        return cell(text, f"bold {STATE_STYLES.get(run.state, '')}")
 
     # Requests.
 

@@ -22,7 +22,7 @@ class OutputDialog(LiveDialog):
     """Shows `pieces`, each of which has output or a note, below the run's current `heading`."""
 
     BINDINGS: ClassVar[list[BindingType]] = [("question_mark", "app.help")]
-    KEYS = "escape back arrows scroll end follow"
+    KEYS = "escape back, arrows scroll, end follow"
 
     def __init__(
         self,

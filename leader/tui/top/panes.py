@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Generic, TypeVar
 
 from leader.base.immutable import immutable
+from leader.base.plurals import format_count
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import (
     DEFAULT_ELECTION,
@@ -84,6 +85,11 @@ def filter_and_sort(rows: PaneRows, query: str, column: int | None, *, reverse: 
     if column is not None:
         found.sort(key=lambda item: item[1].sort[column], reverse=reverse)
     return dict(found)
+
+
+def count_jobs(matching: int, total: int) -> str:
+    """Return "15 jobs", or "2 of 15 jobs" if a filter hides some."""
+    return ("" if matching == total else f"{matching} of ") + format_count(total, "job")
 
 
 def _row(*columns: tuple[StyledText, str | int | float]) -> DashboardPaneRow:

@@ -25,7 +25,7 @@ from leader.tui.top.panes import PaneRows
 
 NAME_SHARE = 0.4
 """The part of the width that the first column keeps before others are dropped."""
-ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█", ".+x>o-|~++++_.:-=+#@", strict=True))
+ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".+x>o-|~++++_.:-=+#@^v", strict=True))
 
 
 class IncrementalRepaintWidget(Widget):
@@ -121,6 +121,7 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         self._columns: Sequence[TableColumn] = ()
         self._rows: PaneRows = {}
         self._keys: list[str] = []
+        self._caption = ""
         self._widest: TableRow = ()
         """The widest cell that each column has shown. Without it, the columns would move while scrolling."""
         self._cursor, self._top, self._follows_row = 0, 0, False
@@ -131,13 +132,22 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         return self._keys[self._cursor] if self._keys else ""
 
     def show(
-        self, columns: Sequence[TableColumn], rows: PaneRows, *, dimmed: bool = False, initial_key: str = ""
+        self,
+        columns: Sequence[TableColumn],
+        rows: PaneRows,
+        *,
+        dimmed: bool = False,
+        initial_key: str = "",
+        caption: str = "",
     ) -> None:
-        """Replace the rows. Until the user presses a key, the cursor is on `initial_key` or at the top."""
+        """Replace the rows. Until the user presses a key, the cursor is on `initial_key` or at the top.
+
+        `caption` follows the last visible row.
+        """
         key, index = (self.selected, self._cursor) if self._follows_row and self._keys else (initial_key, 0)
         if columns != self._columns:
             self._widest = tuple(StyledText(EMPTY_VALUE) for _ in columns)
-        self._columns, self._rows, self._keys = columns, rows, list(rows)
+        self._columns, self._rows, self._keys, self._caption = columns, rows, list(rows), caption
         self._cursor = self._keys.index(key) if key in rows else max(0, min(index, len(rows) - 1))
         self.draw(dimmed=dimmed)
 
@@ -155,10 +165,12 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         self.action_move(by * max(1, self.size.height - 2))
 
     def build_lines(self) -> Sequence[ScreenLine]:
-        """Build the header and the visible rows around the cursor."""
+        """Build the header, the visible rows around the cursor, and the footer."""
         if not self._columns:
             return ()
         height, width = max(1, self.size.height - 1), self.size.width
+        if self.can_focus and (self._caption or len(self._rows) > height):
+            height = max(1, height - 1)  # for the footer
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
         visible = [self._rows[key].cells for key in self._keys[self._top : self._top + height]]
         self._widest = tuple(
@@ -175,7 +187,13 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
             if wrapped := self._wrapped_lines(cells, list(full.values())):
                 return wrapped
         lines = (align((row[index] for index in widths), widths.values())[:-1] for row in rows)
-        return self._highlight([[clip(line, width)] for line in lines])
+        return [*self._highlight([[clip(line, width)] for line in lines]), self._footer(len(visible))]
+
+    def _footer(self, visible_count: int) -> ScreenLine:
+        """Return the caption, and how many rows are hidden in each direction."""
+        hidden = ("↑", self._top, "above"), ("↓", len(self._rows) - self._top - visible_count, "below")
+        marks = GAP.join(f"{arrow} {count} {side}" for arrow, count, side in hidden if count)
+        return StyledText(self._caption and self._caption + GAP, "dim"), StyledText(marks)
 
     def _wrapped_lines(
         self, table: Sequence[Sequence[StyledText]], widths: Sequence[int]

@@ -8,6 +8,7 @@ from textual.events import Key
 
 from leader.model.run_log import ListedRun, RunListing
 from leader.tui.top import panes
+from leader.tui.top.app import TopApp
 from tests.support.polling import eventually
 from tests.unit.problems.safeguard_examples import healthy_state, report_of
 from tests.unit.tui.examples import HEALTHY, LED, NO_MAJORITY
@@ -131,6 +132,57 @@ async def test_unattended_table_stays_at_the_top_when_its_first_job_recovers() -
         agent.job_report = replace(MANY, jobs=MANY.jobs[:100])
         await eventually(lambda: "job-0099" not in screen(pilot))
         await shows(pilot, "job-0000")
+
+
+async def test_job_table_counts_its_jobs_and_the_rows_out_of_view() -> None:
+    """The numbers follow scrolling and filtering."""
+    async with top(agent_with(replace(MANY, jobs=MANY.jobs[:40]))) as pilot:
+        await shows(pilot, "job-0010", "below")
+        hidden = 40 - screen(pilot).count("job-00")
+        await shows(pilot, f"\n40 jobs  ↓ {hidden} below\n")
+        await pilot.press("end")
+        await shows(pilot, "job-0039", f"\n40 jobs  ↑ {hidden} above\n")
+        await pilot.press("slash", *"job-001", "enter")
+        await shows(pilot, "\n10 of 40 jobs\n")
+
+
+async def test_key_hints_say_that_pause_affects_the_node() -> None:
+    """The keys beside it affect the selected job."""
+    async with top(agent_with()) as pilot:
+        await shows(pilot, "R run", "p pause node")
+        await pilot.press("2")
+        await shows(pilot, "p pause node  u resume")
+
+
+@pytest.mark.parametrize("run_count", [1, 200])
+async def test_last_failure_follows_the_runs_without_a_gap(run_count) -> None:
+    """Many runs scroll, and do not push it off the screen."""
+    agent = agent_with()
+    runs = tuple(replace(LOGGED, started_ms=OLD.started_ms - number) for number in range(run_count))
+    agent.listing = RunListing("web-2", WALL_MS, runs)
+    async with top(agent, (140, 40)) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press("enter")
+        await eventually(lambda: re.search(r"old-run.*\n.*\n.*of the failed run.*\n\S", screen(pilot)))
+        first, *_, last = screen(pilot).splitlines()
+        assert first == "job send-mails"
+        assert last.startswith("escape back")
+
+
+async def test_live_output_shows_the_elapsed_time_until_the_run_ends() -> None:
+    """The time advances although the job prints nothing."""
+    run, wall_ms = replace(FAILED, state="running", duration_ms=None, code=None), WALL_MS
+    job = replace(SCHEDULED, running=(run,), runs=(run,), recent=("running",))
+    agent = agent_with(replace(JOBS, jobs=(job,)))
+    async with TopApp(agent, lambda: 0, lambda: wall_ms).run_test() as pilot:
+        await shows(pilot, "archive")
+        await pilot.press("enter", "enter")
+        await shows(pilot, "1m1s so far")
+        wall_ms += 5000
+        await shows(pilot, "1m6s so far")
+        agent.job_report = replace(JOBS, jobs=(replace(SCHEDULED, runs=(FAILED,), recent=("failed",)),))
+        await shows(pilot, "after 900ms")
+        assert "so far" not in screen(pilot)
 
 
 async def test_job_table_drops_columns_and_cuts_no_cell() -> None:
