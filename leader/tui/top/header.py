@@ -2,8 +2,9 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from itertools import zip_longest
 
-from rich.cells import cell_len, set_cell_size
+from rich.cells import cell_len
 from rich.text import Text
 
 from leader.base.immutable import immutable
@@ -13,30 +14,27 @@ from leader.model.services import ServiceStatus
 from leader.problems.model import list_names
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
-from leader.tui.formatting import cell
+from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.local_time import local_time
-from leader.tui.safeguards import STATE_STYLES
 from leader.tui.services import brief_service
 from leader.tui.status import NodeEligibilityState, describe_servers, is_observer, node_state
 from leader.tui.table import StyledText
 from leader.tui.terminal import truncate
 from leader.tui.top.lease_lines import lease_lines
-from leader.tui.top.lines import ScreenLine, clip, wrap
-from leader.tui.verdict import REMINDER_STYLE, VerdictMessage, verdict_messages
+from leader.tui.top.lines import ScreenLine, clip, line_width, wrap
+from leader.tui.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
 
-WARNING_STYLE = "bold black on yellow"
-"""A background colour keeps the text readable on both dark and light terminals."""
 BADGES = {
     NagiosCheckSeverity.OK: ("    OK    ", "bold black on green"),
-    NagiosCheckSeverity.WARNING: (" WARNING  ", WARNING_STYLE),
+    NagiosCheckSeverity.WARNING: (" WARNING  ", "bold black on yellow"),
     NagiosCheckSeverity.CRITICAL: (" CRITICAL ", "bold white on red"),
     NagiosCheckSeverity.UNKNOWN: (" UNKNOWN  ", "bold reverse"),
 }
-HEIGHT_PER_PROBLEM_LINE, HEIGHT_PER_ELECTION = 6, 12
-"""The screen lines for each line that the problems and the elections may take from the table."""
-MIN_WIDTH_FOR_CLUSTER = 80
-"""On narrower screens the heading omits the cluster name."""
+"""A background colour keeps the text readable on both dark and light terminals."""
+HEIGHT_PER_PROBLEM_LINE, HEIGHT_PER_NOTE_LINE, HEIGHT_PER_ELECTION = 5, 8, 12
+"""The screen lines for each line that the problems, the notes and the elections may take from the table."""
 TITLE_WIDTH = 11
+UNKNOWN = (StyledText("unknown"),)
 
 
 @immutable
@@ -55,23 +53,26 @@ class DashboardHeaderData:
 def render_header(data: DashboardHeaderData, size: tuple[int, int]) -> list[ScreenLine]:
     """Render the header for a screen of `size` (width, height)."""
     (width, height), agent, verdict = size, data.agent, data.verdict
-    lines = _heading(data, width, max(1, height // HEIGHT_PER_PROBLEM_LINE))
+    lines = [_headline(data, width)]
+    if not data.offline_message:
+        lines += _problem_lines(data, width, max(1, height // HEIGHT_PER_PROBLEM_LINE))
 
     def add(title: str, content: ScreenLine, hint: str = "") -> None:
         line = StyledText(title.ljust(TITLE_WIDTH), "dim"), *content
         lines.append((*clip(line, width - len(hint)), StyledText(hint, "dim")))
 
-    if reminders := "; ".join(filter(None, (verdict.drain, verdict.reminders))):
-        add("", (cell(reminders, REMINDER_STYLE),))
     leaders = list(lease_lines(agent, data.history, data.wall_ms, max(1, height // HEIGHT_PER_ELECTION)))
     hidden = len(agent.elections) - len(leaders)
     for line in leaders:
         add("leader", line, f"  {hidden} more: press 1" if hidden and line is leaders[-1] else "")
-    add("nodes", _nodes(agent))
-    add("Redis", _servers(agent))
-    add("services", _services(agent, data.services))
+    has_majority = agent.tolerates >= 0  # without it, every other node would look silent
+    add("nodes", _nodes(agent) if has_majority else UNKNOWN)
+    add("Redis", _servers(agent), "" if has_majority else "  press 3")
+    add("services", _services(data.services) if has_majority else UNKNOWN)
     if data.safeguards and not verdict.is_pending:
         add("safeguards", _safeguards(data.safeguards), "  press g")
+    if notes := "; ".join(filter(None, (verdict.drain, verdict.reminders))):
+        lines += _paragraph("note", cell(notes, NOTE_STYLE), width, max(1, height // HEIGHT_PER_NOTE_LINE))
     return lines
 
 
@@ -81,15 +82,13 @@ def _list(items: Iterable[StyledText]) -> ScreenLine:
 
 def _nodes(agent: ClusterStatusView) -> ScreenLine:
     """List the nodes by state, the ready ones last."""
-    if agent.tolerates < 0:  # every other node would look silent
-        return (StyledText("unknown without a majority"),)
     by_state: dict[str, list[str]] = {state: [] for state in NodeEligibilityState}
     for node in agent.nodes:
         name = f"{node.name} (observer)" if is_observer(node.roles) else node.name
         by_state[node_state(node, agent.lease_ms)].append(name)
     ready = by_state.pop(NodeEligibilityState.READY)
     others = (
-        cell(f"{len(names)} {state}: {list_names(names)}", WARNING_STYLE)
+        cell(f"{len(names)} {state}: {list_names(names)}", "yellow")
         for state, names in by_state.items()
         if names
     )
@@ -98,14 +97,14 @@ def _nodes(agent: ClusterStatusView) -> ScreenLine:
 
 def _servers(agent: ClusterStatusView) -> ScreenLine:
     down = [server.name for server in agent.instances if not server.votes]
-    summary = cell(describe_servers(agent), "bold red" if agent.tolerates < 0 else "")
+    summary = cell(describe_servers(agent))
+    if agent.tolerates < 0:  # the verdict already says what follows from that
+        summary = cell(f"{agent.majority} of {len(agent.instances)} must vote")
     return _list([cell(f"no vote: {list_names(down)}", "red"), summary] if down else [summary])
 
 
-def _services(agent: ClusterStatusView, services: Sequence[ServiceStatus] | None) -> ScreenLine:
+def _services(services: Sequence[ServiceStatus] | None) -> ScreenLine:
     """List the services, those with a fault first."""
-    if agent.tolerates < 0:
-        return (StyledText("unknown without a majority"),)
     if not services:
         return (StyledText("not reported by this agent" if services is None else "none"),)
     return _list(sorted(map(brief_service, services), key=lambda text: not text.style))
@@ -116,52 +115,71 @@ def _safeguards(report: SafeguardReport) -> ScreenLine:
     for state in (SafeguardState.OFF, SafeguardState.UNKNOWN):
         titles = [safeguard.title for safeguard in report.with_state(state)]
         if titles:
-            items.append(cell(f"{state}: {', '.join(titles)}", STATE_STYLES.get(state, "")))
+            items.append(cell(f"{state}: {', '.join(titles)}"))
     return _list(items)
 
 
-def _heading(data: DashboardHeaderData, width: int, max_lines: int) -> list[ScreenLine]:
-    """Render the verdict in at most `max_lines` lines, with the node and the time in the top right corner."""
-    agent = data.agent
+def _headline(data: DashboardHeaderData, width: int) -> ScreenLine:
+    """Render the severity and the summary, and as much of cluster, node and time as fits beside them."""
+    severity = NagiosCheckSeverity.CRITICAL if data.offline_message else data.verdict.severity
+    line = StyledText(*BADGES[severity]), cell(f" {data.offline_message or data.verdict.summary}")
+    cluster, node = printable(data.agent.cluster), truncate(printable(data.agent.node), width // 4)
+    time = local_time(data.wall_ms, "%H:%M:%S %Z")
+    for corner in (f"  {cluster}  {node}  {time}", f"  {node}  {time}", f"  {node}"):
+        if (padding := width - line_width(line) - cell_len(corner)) >= 0:
+            return *line, StyledText(" " * padding), StyledText(corner)
+    return clip(line, width)
+
+
+def _problem_lines(data: DashboardHeaderData, width: int, max_lines: int) -> list[ScreenLine]:
+    """Render the worst problem and its command, then the other problems that fit, and count the rest.
+
+    A sentence ends with its remedy, so it is shown whole or not at all. Only the worst problem is cut, if it
+    alone exceeds `max_lines`. The command and the count each add a line to that limit.
+    """
     # The ages of the problems advance between two responses.
-    messages = _messages(replace(data.verdict, report=replace(data.verdict.report, now_ms=data.wall_ms)))
-    if data.offline_message:
-        messages = [VerdictMessage(NagiosCheckSeverity.CRITICAL, printable(data.offline_message))]
-    origin = truncate(
-        printable(f"{agent.cluster}  {agent.node}" if width >= MIN_WIDTH_FOR_CLUSTER else agent.node),
-        width // 4,
-    )
-    corner = f"  {origin}  {local_time(data.wall_ms, '%H:%M:%S %Z')}"
-    lines: list[ScreenLine] = []
-    for index, entry in enumerate(messages):
-        message, (badge, style) = entry.terminal_text(agent), BADGES[entry.severity]
-        available = max(1, width - len(badge) - 1)
-        first_width = available if lines else max(1, available - cell_len(corner))
-        more = f"; {len(messages) - index - 1} more" if index + 1 < len(messages) else ""
-        first, *rest = wrap(message, first_width)
-        parts = [first, *(wrap(message.removeprefix(first).lstrip(), available) if rest else ())]
-        if len(lines) + len(parts) + bool(more) > max_lines:
-            left = max_lines - len(lines)
-            last, last_width = " ".join(parts[left - 1 :]), available if left > 1 and rest else first_width
-            (end,) = clip((StyledText(last),), max(1, last_width - len(more)))
-            parts = [*parts[: left - 1], end.text + more]
-        for number, part in enumerate(parts):
-            mark = StyledText(badge, style) if number == 0 else StyledText(" " * len(badge))
-            text = set_cell_size(part, available) if lines else set_cell_size(part, first_width) + corner
-            lines.append((mark, StyledText(f" {text}")))
-        if len(lines) >= max_lines:
+    verdict = replace(data.verdict, report=replace(data.verdict.report, now_ms=data.wall_ms))
+    messages = verdict_messages(verdict, max_per_kind=None)
+    if not messages:
+        return []
+
+    def render(message: VerdictMessage, style: str) -> list[ScreenLine]:
+        text = StyledText(message.terminal_text(data.agent), style)
+        return _paragraph(message.severity.name.lower(), text, width, max_lines)
+
+    worst, *others = messages
+    worst_lines = render(worst, worst.style)
+    other_lines: list[ScreenLine] = []
+    for index, message in enumerate(others):
+        lines = render(message, SEVERITY_COLOURS[message.severity])
+        if len(worst_lines + other_lines + lines) > max_lines:
+            other_lines += _paragraph("", cell(f"{len(others) - index} more: leader status"), width, 1)
             break
-    return lines
+        other_lines += lines
+    details = [line for text in worst.details for line in _paragraph("", cell(text), width, max_lines)]
+    if len(worst_lines + details + other_lines) <= max_lines:
+        worst_lines += details
+    if worst.command:
+        worst_lines += _paragraph("do", cell(worst.command, "bold"), width, 1)
+    return worst_lines + other_lines
 
 
-def _messages(verdict: Verdict) -> list[VerdictMessage]:
-    """Return all problems, since the screen decides how many fit; or else the summary."""
-    return verdict_messages(verdict, max_per_kind=None) or [VerdictMessage(verdict.severity, verdict.summary)]
+def _paragraph(title: str, text: StyledText, width: int, max_lines: int) -> list[ScreenLine]:
+    """Wrap text to the right of its title, and cut it after `max_lines`."""
+    parts = wrap(text.text, max(1, width - TITLE_WIDTH))
+    if len(parts) > max_lines:
+        parts[max_lines - 1 :] = [" ".join(parts[max_lines - 1 :])]
+    return [
+        clip((StyledText(margin.ljust(TITLE_WIDTH), "dim"), StyledText(part, text.style)), width)
+        for margin, part in zip_longest([title], parts, fillvalue="")
+    ]
 
 
 def verdict_text(verdict: Verdict) -> Text:
     """Return the verdict for the heading of a pane: the worst problem, and any reminders."""
-    worst, *others = verdict_messages(verdict, max_per_kind=1) or _messages(verdict)
+    summary = VerdictMessage(verdict.severity, verdict.summary)
+    worst, *others = verdict_messages(verdict, max_per_kind=1) or [summary]
     more = f"; {len(verdict.folded_problems) - 1} more" if others else ""
-    reminders = (f"; {verdict.reminders}", REMINDER_STYLE) if verdict.reminders else ""
-    return Text.assemble(BADGES[worst.severity], f" {worst.terminal_text(verdict.view)}{more}", reminders)
+    reminders = (f"; {verdict.reminders}", NOTE_STYLE) if verdict.reminders else ""
+    sentence = worst.terminal_text(verdict.view), worst.style
+    return Text.assemble(BADGES[worst.severity], " ", sentence, more, reminders)

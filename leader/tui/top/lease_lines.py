@@ -31,6 +31,8 @@ def lease_lines(
         name = StyledText("" if has_only_default(elections) else printable(f"{view.election}: "))
         if view.leader:
             yield name, leader_cell(view), *_lease(agent, view, newest)
+        elif agent.tolerates < 0:  # the verdict has the cause
+            yield name, StyledText(leader_cell(view).text)
         else:
             yield (
                 name,

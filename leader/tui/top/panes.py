@@ -193,7 +193,7 @@ def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
     label = job.label
     # A command replaces the generated name. A mere location, which has no narrow form, only follows it.
-    name = labelled_name(job.name(), label)
+    name = cell(labelled_name(job.name(), label).text)
     if label and label.narrow_text:
         name = cell(label.text)._replace(narrow_text=label.narrow_text)
     next_run_ms = None if status.disabled else job.next_run_ms
@@ -202,7 +202,7 @@ def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
         _duration(job.elapsed_ms(run) if run else None),
-        (job.next_run(), next_run_ms or float("inf")),
+        (job.next_run(prefix=""), next_run_ms or float("inf")),
         _text(job.schedule),
         _text(run.node if run and run.state != "missed" else ""),
         _duration(job.duration_ms(run), job.duration(run).text),
@@ -231,14 +231,14 @@ def _columns(name: str, *titles: str, note: str) -> tuple[TableColumn, ...]:
 
 NO_EVENTS = {"event": "none yet", "reason": "earlier leaderships: leader history"}
 JOB_COLUMNS = (
-    TableColumn("JOB"),
+    TableColumn("JOB", preferred_rank=6),
     TableColumn("RECENT", rank=2),
     TableColumn("RESULT"),
     TableColumn("AGO", rank=1),
     TableColumn("NEXT", rank=3),
-    TableColumn("SCHEDULE", rank=7),
-    TableColumn("NODE", rank=5),
-    TableColumn("TOOK", rank=6),
+    TableColumn("SCHEDULE", rank=6),
+    TableColumn("NODE", rank=7),
+    TableColumn("TOOK", rank=5),
     TableColumn("LINE", rank=8),
     TableColumn("NAME", rank=9),
     TableColumn("ELECTION", rank=4, implied_value=DEFAULT_ELECTION),

@@ -18,6 +18,8 @@ from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
 
+from leader.cron.command_labels import DISTINCT_CHARS
+from leader.tui.job_list import MIN_DIFFERING_CHARS
 from leader.tui.table import EMPTY_VALUE, GAP, StyledText, TableColumn, TableData, TableRow
 from leader.tui.terminal import fit_columns
 from leader.tui.top.lines import ScreenLine, align, clip, line_width, wrap
@@ -25,6 +27,9 @@ from leader.tui.top.panes import PaneRows
 
 NAME_SHARE = 0.4
 """The part of the width that the first column keeps before others are dropped."""
+MIN_COMMAND_WIDTH = 12
+MAX_REMEMBERED_WIDTH = 10
+"""Enough for the values that change all the time, such as durations and usual results."""
 ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".+x>o-|~++++_.:-=+#@^v", strict=True))
 
 
@@ -122,8 +127,10 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         self._rows: PaneRows = {}
         self._keys: list[str] = []
         self._caption = ""
-        self._widest: TableRow = ()
-        """The widest cell that each column has shown. Without it, the columns would move while scrolling."""
+        self._widest: list[tuple[str, StyledText]] = []
+        """The widest cell that each column has shown, with the key of its row."""
+        self._min_name_width = 1
+        """It only grows, or columns would come and go while scrolling."""
         self._cursor, self._top, self._follows_row = 0, 0, False
 
     @property
@@ -146,7 +153,7 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         """
         key, index = (self.selected, self._cursor) if self._follows_row and self._keys else (initial_key, 0)
         if columns != self._columns:
-            self._widest = tuple(StyledText(EMPTY_VALUE) for _ in columns)
+            self._widest = [("", StyledText(EMPTY_VALUE))] * len(columns)
         self._columns, self._rows, self._keys, self._caption = columns, rows, list(rows), caption
         self._cursor = self._keys.index(key) if key in rows else max(0, min(index, len(rows) - 1))
         self.draw(dimmed=dimmed)
@@ -172,14 +179,15 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         if self.can_focus and (self._caption or len(self._rows) > height):
             height = max(1, height - 1)  # for the footer
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
-        visible = [self._rows[key].cells for key in self._keys[self._top : self._top + height]]
-        self._widest = tuple(
-            max(cells, key=lambda cell: cell_len(cell.text.strip(EMPTY_VALUE)))
-            for cells in zip(self._widest, *visible, strict=True)
-        )
+        by_key = {key: self._rows[key].cells for key in self._keys[self._top : self._top + height]}
+        self._update_widest(by_key)
+        visible = list(by_key.values())
         name, *others = (replace(column, is_note=False) for column in self._columns)
-        table = TableData(replace(name, min_width=int(NAME_SHARE * width)), *others)
-        table.rows = [self._widest, *visible]
+        share = int(NAME_SHARE * width)
+        self._min_name_width = max(self._min_name_width, _min_name_width([row[0] for row in visible]))
+        name = replace(name, min_width=min(self._min_name_width, share), preferred_width=share)
+        table = TableData(name, *others)
+        table.rows = [tuple(cell for _, cell in self._widest), *visible]
         rows = [tuple(StyledText(column.title) for column in self._columns), *visible]
         widths = fit_columns(table, width)
         if self._columns[-1].is_note and widths != (full := fit_columns(table, sys.maxsize)):
@@ -188,6 +196,20 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
                 return wrapped
         lines = (align((row[index] for index in widths), widths.values())[:-1] for row in rows)
         return [*self._highlight([[clip(line, width)] for line in lines]), self._footer(len(visible))]
+
+    def _update_widest(self, visible: Mapping[str, TableRow]) -> None:
+        """Remember each column's widest cell, so that scrolling and countdowns do not move the columns.
+
+        A long cell counts only while its row still has it. Otherwise "not on leader", shown for a moment
+        during a deployment, would push out another column for as long as the screen stays open.
+        """
+        for index, (widest_key, widest) in enumerate(self._widest):
+            cells = [(key, row[index]) for key, row in visible.items()]
+            if cell_len(widest.text) <= MAX_REMEMBERED_WIDTH or not visible:
+                cells.append((widest_key, widest))
+            elif widest_key not in visible and (hidden := self._rows.get(widest_key)):
+                cells.append((widest_key, hidden.cells[index]))
+            self._widest[index] = max(cells, key=lambda pair: cell_len(pair[1].text.strip(EMPTY_VALUE)))
 
     def _footer(self, visible_count: int) -> ScreenLine:
         """Return the caption, and how many rows are hidden in each direction."""
@@ -238,6 +260,14 @@ class PaneTable(LiveTable):
         # Otherwise the letters that arrive with it, as over a slow link, would be taken for commands.
         Binding("slash", "app.filter", priority=True),
     ]
+
+
+def _min_name_width(names: Sequence[StyledText]) -> int:
+    """Return the width that keeps names whole, and tells commands apart. Only those have a narrow form."""
+    commands = {name.narrow_text for name in names if name.narrow_text}
+    begin_alike = len({command[:MIN_DIFFERING_CHARS] for command in commands}) < len(commands)
+    command_width = DISTINCT_CHARS + 1 if begin_alike else MIN_COMMAND_WIDTH
+    return max((command_width if name.narrow_text else cell_len(name.text) for name in names), default=0)
 
 
 def _styled(line: ScreenLine, style: str) -> ScreenLine:

@@ -33,6 +33,9 @@ from tests.unit.tui.fakes import WALL_MS, FakeAgent, screen, shows, top
 from tests.unit.tui.job_examples import JOBS
 
 ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
+FAILING = replace(
+    HEALTHY, jobs=tuple(replace(HEALTHY.jobs[1], job=f"job-{number}", in_trouble=True) for number in range(9))
+)
 
 
 def overview_data(view, past=PAST, offline_message=""):
@@ -62,19 +65,21 @@ def test_overview_header_shows_healthy_cluster() -> None:
 @pytest.mark.parametrize(
     ("view", "said"),
     [
-        (NO_MAJORITY, " CRITICAL  no majority, so no job can start here"),
-        (VACANT, " CRITICAL  nobody leads default"),
-        (PAUSED, " WARNING   this node is paused: kernel upgrade"),
-        (UNFIT, " WARNING   this node fails its health check: disk /var has 2% free"),
+        (NO_MAJORITY, "critical   no majority, so no job can start here"),
+        (VACANT, "critical   nobody leads default"),
+        (PAUSED, "warning    this node is paused: kernel upgrade"),
+        (UNFIT, "warning    this node fails its health check: disk /var has 2% free"),
         (
             replace(HEALTHY, jobs=(replace(HEALTHY.jobs[1], in_trouble=True),)),
-            " WARNING   job send-mails failed",
+            "warning    job send-mails failed",
         ),
     ],
 )
 def test_overview_header_shows_most_severe_problem(view, said) -> None:
     """The wording is that of `leader health`."""
-    assert rendered_lines(view)[0].startswith(said)
+    headline, worst, *_ = rendered_lines(view)
+    assert headline.split()[0] == said.split()[0].upper()
+    assert worst.startswith(said)
 
 
 def test_overview_is_critical_while_agent_is_offline() -> None:
@@ -83,10 +88,41 @@ def test_overview_is_critical_while_agent_is_offline() -> None:
 
 
 def test_overview_header_counts_problems_that_do_not_fit() -> None:
-    """This happens in a small terminal."""
-    lines = rendered_lines(replace(NO_MAJORITY, unfit="the disk is full"), (80, 14))
-    assert lines[1].endswith("; 1 more")
-    assert lines[2].startswith("leader")
+    """The worst problem keeps its command."""
+    lines = rendered_lines(FAILING, (80, 14))
+    shown = sum(line.startswith("warning") for line in lines)
+    assert row(lines, " ").strip() == f"{9 - shown} more: leader status"
+    assert "leader job" in row(lines, "do")
+
+
+@pytest.mark.parametrize("size", [(60, 15), (80, 24), (140, 40)])
+def test_lost_majority_is_named_once_with_its_remedy(size) -> None:
+    """Neither the clock nor other problems interrupt the sentence."""
+    lines = rendered_lines(replace(NO_MAJORITY, jobs=FAILING.jobs), size)
+    text = " ".join(" ".join(lines).split())
+    assert lines[0].endswith("07:52:10 UTC")
+    assert text.count("majority") == 1
+    assert "no majority, so no job can start here; restore access to Redis servers c, d, e" in text
+    assert row(lines, "do").endswith("leader doctor")
+
+
+def test_lost_majority_has_each_servers_diagnosis_where_there_is_room() -> None:
+    """A small screen points to the pane that has them."""
+    diagnosis = NO_MAJORITY.instances[-1].problem
+    assert diagnosis in "".join(rendered_lines(NO_MAJORITY))
+    small = rendered_lines(NO_MAJORITY, (80, 14))
+    assert diagnosis not in "".join(small)
+    assert row(small, "Redis").endswith("press 3")
+
+
+def test_note_is_dim_and_whole_below_a_bold_fault() -> None:
+    """Its last words say how it ends."""
+    note = "report left all crontabs (shown for a day, or until `leader job clear report`)"
+    data = overview_data(FAILING)
+    lines = render_header(replace(data, verdict=replace(data.verdict, reminders=note)), (80, 24))
+    assert lines[1][-1].style == "bold yellow"
+    assert " ".join(text.text for _, text in lines[-2:]) == note
+    assert {cell.style for line in lines[-2:] for cell in line} == {"dim"}
 
 
 def test_header_lists_faulty_elections_nodes_and_servers_first() -> None:

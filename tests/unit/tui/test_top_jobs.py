@@ -2,10 +2,12 @@
 
 import re
 from dataclasses import asdict, replace
+from unittest.mock import AsyncMock
 
 import pytest
 from textual.events import Key
 
+from leader.model.job_status import JobOutputView
 from leader.model.run_log import ListedRun, RunListing
 from leader.tui.top import panes
 from leader.tui.top.app import TopApp
@@ -146,6 +148,41 @@ async def test_job_table_counts_its_jobs_and_the_rows_out_of_view() -> None:
         await shows(pilot, "\n10 of 40 jobs\n")
 
 
+@pytest.mark.parametrize("size", [(80, 24), (140, 40)])
+async def test_long_command_is_cut_before_took_and_schedule_are_dropped(size) -> None:
+    """The other job's name stays whole."""
+    unnamed, named = (
+        UNNAMED.jobs[0],
+        replace(JOBS.jobs[-1], job="send-reminder-mails", recent=("failed",) * 10),
+    )
+    agent = agent_with(replace(JOBS, jobs=(unnamed, named)))
+    agent.commands = {unnamed.lines[0]: "rsync" + " --exclude=cache" * 12}
+    async with top(agent, size) as pilot:
+        await shows(pilot, "rsync --excl", "\nsend-reminder-mails ", "TOOK", "SCHEDULE")
+
+
+async def test_column_returns_when_the_long_cell_that_displaced_it_is_gone() -> None:
+    """Merely scrolling that cell out of view moves no column."""
+    job = replace(JOBS.jobs[-1], recent=("failed",) * 40)
+    agent = agent_with(replace(JOBS, jobs=(job, *MANY.jobs[:40])))
+    async with top(agent) as pilot:
+        await shows(pilot, "send-mails")
+        await pilot.press("end")
+        await shows(pilot, "job-0039")
+        assert "SCHEDULE" not in screen(pilot)
+        agent.job_report = replace(JOBS, jobs=(JOBS.jobs[-1], *MANY.jobs[:40]))
+        await shows(pilot, "SCHEDULE")
+
+
+async def test_next_run_has_no_countdown_without_a_majority() -> None:
+    """The countdown returns with the majority."""
+    agent = agent_with(replace(JOBS, jobs=(SCHEDULED,)), NO_MAJORITY)
+    async with top(agent) as pilot:
+        await shows(pilot, "never run  unknown")
+        agent.view = LEADING
+        await shows(pilot, "never run  1h")
+
+
 async def test_key_hints_say_that_pause_affects_the_node() -> None:
     """The keys beside it affect the selected job."""
     async with top(agent_with()) as pilot:
@@ -158,12 +195,14 @@ async def test_key_hints_say_that_pause_affects_the_node() -> None:
 async def test_last_failure_follows_the_runs_without_a_gap(run_count) -> None:
     """Many runs scroll, and do not push it off the screen."""
     agent = agent_with()
+    output = JobOutputView(job="send-mails", election="default", run=FAILED, text="no space", truncated=False)
+    agent.job_action = AsyncMock(return_value=asdict(output))
     runs = tuple(replace(LOGGED, started_ms=OLD.started_ms - number) for number in range(run_count))
     agent.listing = RunListing("web-2", WALL_MS, runs)
     async with top(agent, (140, 40)) as pilot:
         await shows(pilot, "send-mails")
         await pilot.press("enter")
-        await eventually(lambda: re.search(r"old-run.*\n.*\n.*of the failed run.*\n\S", screen(pilot)))
+        await eventually(lambda: re.search(r"old-run.*\n.*\n.*of the failed run.*\nno space", screen(pilot)))
         first, *_, last = screen(pilot).splitlines()
         assert first == "job send-mails"
         assert last.startswith("escape back")
