@@ -21,9 +21,6 @@ from leader.tui.formatting import (
 from leader.tui.local_time import with_local_times
 from leader.tui.table import StyledText
 
-REMINDER_STYLE = NOTE_STYLE
-
-
 SEVERITY_COLOURS = {
     NagiosCheckSeverity.OK: "green",
     NagiosCheckSeverity.WARNING: "yellow",

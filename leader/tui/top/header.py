@@ -31,7 +31,7 @@ BADGES = {
     NagiosCheckSeverity.UNKNOWN: (" UNKNOWN  ", "bold reverse"),
 }
 """A background colour keeps the text readable on both dark and light terminals."""
-HEIGHT_PER_PROBLEM_LINE, HEIGHT_PER_NOTE_LINE, HEIGHT_PER_ELECTION = 5, 8, 12
+HEIGHT_PER_PROBLEM_LINE, HEIGHT_PER_NOTE_LINE, HEIGHT_PER_ELECTION = 4, 8, 12
 """The screen lines for each line that the problems, the notes and the elections may take from the table."""
 TITLE_WIDTH = 11
 UNKNOWN = (StyledText("unknown"),)
@@ -55,7 +55,7 @@ def render_header(data: DashboardHeaderData, size: tuple[int, int]) -> list[Scre
     (width, height), agent, verdict = size, data.agent, data.verdict
     lines = [_headline(data, width)]
     if not data.offline_message:
-        lines += _problem_lines(data, width, max(1, height // HEIGHT_PER_PROBLEM_LINE))
+        lines += _problem_lines(data, width, max(1, height // HEIGHT_PER_PROBLEM_LINE - 1))
 
     def add(title: str, content: ScreenLine, hint: str = "") -> None:
         line = StyledText(title.ljust(TITLE_WIDTH), "dim"), *content
@@ -135,7 +135,7 @@ def _problem_lines(data: DashboardHeaderData, width: int, max_lines: int) -> lis
     """Render the worst problem and its command, then the other problems that fit, and count the rest.
 
     A sentence ends with its remedy, so it is shown whole or not at all. Only the worst problem is cut, if it
-    alone exceeds `max_lines`. The command and the count each add a line to that limit.
+    alone exceeds `max_lines`. Its command and the count are shown even beyond that limit.
     """
     # The ages of the problems advance between two responses.
     verdict = replace(data.verdict, report=replace(data.verdict.report, now_ms=data.wall_ms))
@@ -149,19 +149,19 @@ def _problem_lines(data: DashboardHeaderData, width: int, max_lines: int) -> lis
 
     worst, *others = messages
     worst_lines = render(worst, worst.style)
+    command = _paragraph("do", cell(worst.command, "bold"), width, 1) if worst.command else []
+    spare_lines = max_lines - len(worst_lines + command)
     other_lines: list[ScreenLine] = []
     for index, message in enumerate(others):
         lines = render(message, SEVERITY_COLOURS[message.severity])
-        if len(worst_lines + other_lines + lines) > max_lines:
+        if len(other_lines + lines) > spare_lines:
             other_lines += _paragraph("", cell(f"{len(others) - index} more: leader status"), width, 1)
             break
         other_lines += lines
     details = [line for text in worst.details for line in _paragraph("", cell(text), width, max_lines)]
-    if len(worst_lines + details + other_lines) <= max_lines:
+    if len(details + other_lines) <= spare_lines:
         worst_lines += details
-    if worst.command:
-        worst_lines += _paragraph("do", cell(worst.command, "bold"), width, 1)
-    return worst_lines + other_lines
+    return worst_lines + command + other_lines
 
 
 def _paragraph(title: str, text: StyledText, width: int, max_lines: int) -> list[ScreenLine]:

@@ -195,7 +195,7 @@ async def test_key_hints_say_that_pause_affects_the_node() -> None:
 async def test_last_failure_follows_the_runs_without_a_gap(run_count) -> None:
     """Many runs scroll, and do not push it off the screen."""
     agent = agent_with()
-    output = JobOutputView(job="send-mails", election="default", run=FAILED, text="no space", truncated=False)
+    output = JobOutputView("send-mails", "default", FAILED, True, truncated=False, text="no space")
     agent.job_action = AsyncMock(return_value=asdict(output))
     runs = tuple(replace(LOGGED, started_ms=OLD.started_ms - number) for number in range(run_count))
     agent.listing = RunListing("web-2", WALL_MS, runs)
