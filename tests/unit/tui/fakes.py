@@ -43,6 +43,7 @@ class FakeAgent:
         self.view = view
         self.is_offline = False
         self.refusal = ""
+        self.job_action_response: Mapping[str, Any] = {"changed": True, "warning": ""}
         self.denial = ""
         """Unlike a refusal, this is known before an action."""
         self.commands = {}
@@ -99,7 +100,7 @@ class FakeAgent:
         return report and asdict(report)
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
-        return self._done(f"{action} {job} {election}", {"changed": True, "warning": ""})
+        return self._done(f"{action} {job} {election}", self.job_action_response)
 
     def run_job(self, job: str, election: str) -> int:
         self.calls.append(f"run {job} {election}")

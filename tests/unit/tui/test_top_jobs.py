@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import asdict, replace
-from unittest.mock import AsyncMock
 
 import pytest
 from textual.events import Key
@@ -196,7 +195,7 @@ async def test_last_failure_follows_the_runs_without_a_gap(run_count) -> None:
     """Many runs scroll, and do not push it off the screen."""
     agent = agent_with()
     output = JobOutputView("send-mails", "default", FAILED, True, truncated=False, text="no space")
-    agent.job_action = AsyncMock(return_value=asdict(output))
+    agent.job_action_response = asdict(output)
     runs = tuple(replace(LOGGED, started_ms=OLD.started_ms - number) for number in range(run_count))
     agent.listing = RunListing("web-2", WALL_MS, runs)
     async with top(agent, (140, 40)) as pilot:
