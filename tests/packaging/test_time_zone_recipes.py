@@ -127,10 +127,7 @@ def test_report_runs_at_nine_in_new_york_across_both_clock_changes(shifted: Shif
     assert "11:00" <= shifted.wait_for_report(autumn + 2 * DAY) <= "11:05"
     assert [shifted.states_on(day) for day in days] == [["done"]] * len(days)
     assert shifted.states_on(autumn + DAY) == ["missed"]
-    codes = [
-        finding["code"] for finding in json.loads(shifted.do("leader doctor --json || true"))["findings"]
-    ]
-    assert not [code for code in codes if code.startswith("crontab-") or "zone" in code]
+    assert "Nothing is wrong" in shifted.do("leader doctor")
 
 
 def test_zone_variables_in_a_crontab_move_no_job(shifted: ShiftedNode) -> None:
