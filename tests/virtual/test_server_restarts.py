@@ -34,7 +34,7 @@ def test_rolling_restart_that_waits_for_health_keeps_the_term(cluster, role, kee
         if "reloaded" in role:
             node.reload_agent()
         health = node.run("leader health")
-        assert (health.result, health.output.count("cannot vote yet")) == (1, 1), health.output
+        assert (health.result, health.output.count("cannot vote yet; wait")) == (1, 1), health.output
         cluster.wait_for(lambda: node.run("leader health").result == 0, within_s=18, step_s=0.5)
     cluster.wait(seconds=15)
     assert (leader.get("/v1/elections/default")["term"], len(cluster.daemon().starts)) == (term, 1)
