@@ -35,6 +35,15 @@ def test_every_link_resolves(file: Path) -> None:
         assert not anchor or anchor in anchors(destination), target
 
 
+def test_readme_is_short_and_starts_with_the_commands() -> None:
+    """The first screen is that of a terminal with 24 lines."""
+    text = README.read_text()
+    first_screen = "\n".join(text.splitlines()[:24])
+    assert len(text.split()) <= 1200
+    for command in ("leader is-leader && ", "make demo", "make test"):
+        assert command in first_screen
+
+
 def table_totals(page: Path) -> Counter[tuple[int, str]]:
     """Add up the runs and each guard's missed and repeated runs, over the tables of faults in a page."""
     totals: Counter[tuple[int, str]] = Counter()
