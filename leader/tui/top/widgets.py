@@ -267,7 +267,13 @@ def _min_name_width(names: Sequence[StyledText]) -> int:
     commands = {name.narrow_text for name in names if name.narrow_text}
     begin_alike = len({command[:MIN_DIFFERING_CHARS] for command in commands}) < len(commands)
     command_width = DISTINCT_CHARS + 1 if begin_alike else MIN_COMMAND_WIDTH
-    return max((command_width if name.narrow_text else cell_len(name.text) for name in names), default=0)
+    return max((command_width if name.narrow_text else _name_width(name.text) for name in names), default=0)
+
+
+def _name_width(text: str) -> int:
+    """Return the width of a name without its label. The gap between them leaves room for an ellipsis."""
+    name, gap, _label = text.partition("  ")
+    return cell_len(name + gap)
 
 
 def _styled(line: ScreenLine, style: str) -> ScreenLine:

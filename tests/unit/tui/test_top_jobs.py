@@ -160,6 +160,14 @@ async def test_long_command_is_cut_before_took_and_schedule_are_dropped(size) ->
         await shows(pilot, "rsync --excl", "\nsend-reminder-mails ", "TOOK", "SCHEDULE")
 
 
+async def test_location_is_cut_before_took_and_schedule_are_dropped() -> None:
+    """A user who cannot read the line sees its location beside the generated name."""
+    job = UNNAMED.jobs[0]
+    line = replace(job.lines[0], file="/etc/cron.d/nightly-maintenance-of-the-shop-database")
+    async with top(agent_with(replace(JOBS, jobs=(replace(job, lines=(line,)), JOBS.jobs[-1])))) as pilot:
+        await shows(pilot, job.job, "TOOK", "SCHEDULE")
+
+
 async def test_column_returns_when_the_long_cell_that_displaced_it_is_gone() -> None:
     """Merely scrolling that cell out of view moves no column."""
     job = replace(JOBS.jobs[-1], recent=("failed",) * 40)
