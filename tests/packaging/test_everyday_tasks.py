@@ -110,8 +110,8 @@ def test_redirections_store_what_the_manual_says(node: Machine) -> None:
         return node.run(f"leader job logs {job} {'' if code else '--run last'}").output.split()
 
     both, rows = ["data", "error"], range(len(commands))
-    assert [stored(row, 1) for row in rows] == [both, ["error"], both, []]
-    assert [stored(row, 0) for row in rows] == [both, ["error"], [], []]
+    assert [stored(row, 1) for row in rows] == [both, ["error"], both, both, []]
+    assert [stored(row, 0) for row in rows] == [both, ["error"], [], both, []]
 
 
 def test_leader_that_loses_a_required_mount_stops_leading(node: Machine) -> None:
