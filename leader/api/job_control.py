@@ -105,7 +105,7 @@ def fetch_runs(client: AgentClientBase, job: str = "", **filters: object) -> Run
 def fetch_output_page(
     client: AgentClientBase, job: str, election: str, run: JobRunSummary, attempt: int, position: int
 ) -> OutputPage:
-    """Fetch the next bytes of a run's logged output, which are not escaped.
+    """Fetch the next bytes of a run's stored output, which are not escaped.
 
     Raises:
         LeaderError: the caller may not read them, or the agent is unreachable or outdated.

@@ -395,7 +395,7 @@ SECTIONS = (
         "A device that resets this machine if its agent hangs while it leads.",
         WATCHDOG,
     ),
-    ConfigSectionDoc("jobs", "Permissions and saved output of jobs, and all alerts.", JOBS),
+    ConfigSectionDoc("jobs", "Permissions and stored output of jobs, and all alerts.", JOBS),
     ConfigSectionDoc("api", "The address and permissions of this node's API.", API),
 )
 

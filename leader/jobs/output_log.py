@@ -46,7 +46,7 @@ class RunOutputLog:
             if self._control is not None:
                 self._control.close()
                 self._control = None
-            self.add_message(f"the output is not logged: {error.strerror}")
+            self.add_message(f"the output is not stored: {error.strerror}")
         return None
 
     def add_message(self, message: str) -> None:

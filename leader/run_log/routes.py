@@ -137,7 +137,7 @@ class RunLogRoutes:
         except LogUnavailableError as error:
             return error_response(503 if isinstance(error, LogBusyError) else 409, str(error))
         if not is_stored:
-            return error_response(403, f"this run's output is not logged, or {user} has not claimed the run")
+            return error_response(403, f"this run's output is not stored, or {user} has not claimed the run")
         return json_response(200, {"stored": True})
 
 

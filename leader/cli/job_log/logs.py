@@ -242,12 +242,12 @@ def _explain_silence(
 ) -> str:
     """Return why a run on `node` left no output. Only a user who can read its line sees a file's name."""
     if page.unlogged == UnloggedOutput.TERMINAL:
-        return "it wrote to a terminal, which is not logged"
+        return "it wrote to a terminal, which is not stored"
     redirections = [output_redirections(job) for job in jobs]
     if targets := [target for found in redirections for target in found or ()]:
         return f"its crontab line redirects output to {' and '.join(targets)} on {node}"
     if page.unlogged:
-        return f"it is redirected to a file or pipe on {node}, which is not logged"
+        return f"it is redirected to a file or pipe on {node}, which is not stored"
     if page.state == OutputState.RUNNING:
         silence = "it has printed nothing yet"
     return silence if redirections == [[]] else f"{silence}, or its command redirects the output"

@@ -188,6 +188,6 @@ def test_log_says_why_the_relay_could_not_start(agent, monkeypatch):
     assert log.start_attempt() is None
     log.close()
     assert (agent.output(), agent.ends()) == (
-        b"guard: the output is not logged: no more processes\n",
+        b"guard: the output is not stored: no more processes\n",
         ["run"],
     )
