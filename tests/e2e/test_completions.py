@@ -96,7 +96,7 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
         ("leader config init --f", {"--force"}),
         ("leader job run --ss", {"--ssh"}),
         ("leader once report --ov", {"--overlap"}),
-        ("leader once report --overlap ", {"allow", "skip"}),
+        ("leader once report --overlap ", {"allow", "skip", "wait"}),
         ("leader agent --log ", {"text", "json"}),
         ("leader agent --config pyproject.t", {"pyproject.toml"}),
         ("leader status r", {"reports", "roll-up"}),
