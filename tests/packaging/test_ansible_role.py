@@ -15,7 +15,7 @@ from tests.packaging.bare import PACKAGE, bare_machines, readme_script, token_of
 from tests.packaging.installed import FILE, PORTS, start_servers, term
 from tests.packaging.machine import SHARED, Machine, machine
 from tests.packaging.ssh_cluster import enable_ssh
-from tests.packaging.test_five_minutes import RUN_TIMEOUT_S, run_minutes
+from tests.packaging.test_five_minutes import RUN_TIMEOUT_S, run_minutes, start_cron
 from tests.support.node import PROJECT, ProcessResult
 from tests.support.pages import blocks
 from tests.support.polling import until
@@ -209,7 +209,7 @@ def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb:
         controller.do("sed -i s/ntfy.example.org/127.0.0.1/ /root/cluster/hosts.yml")
         controller.do("echo '    leader_lease: 8s' >> /root/cluster/hosts.yml")
         for node in nodes:
-            node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
+            start_cron(node)
 
         log, changed = play_manual(controller, "-vvv --diff")
         assert len(changed) == len(nodes), log
