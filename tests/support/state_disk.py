@@ -1,5 +1,6 @@
 """A real file system for an agent's state directory, which a test can fill or freeze. It needs root."""
 
+import errno
 import os
 import shutil
 import subprocess
@@ -27,7 +28,13 @@ class StateDisk:
         """Leave only this much space during the block."""
         filler = self.path / "filler"
         with filler.open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(self.path).free - free_bytes)
+            while (excess := shutil.disk_usage(self.path).free - free_bytes) > 0:
+                try:
+                    os.posix_fallocate(file.fileno(), filler.stat().st_size, excess)
+                except OSError as error:
+                    # The running agent may have used some of the space since it was measured.
+                    if error.errno != errno.ENOSPC:
+                        raise
         yield
         filler.unlink()
 
