@@ -209,7 +209,7 @@ def test_manual_states_the_current_limits() -> None:
         "guarded lines on a node": MAX_LINES,
         "jobs in the history": HISTORY_SCHEMA.max_records,
         "jobs whose claims the Redis servers keep": CLAIM_TABLE_LIMIT.kept_jobs,
-        "jobs with saved output": OUTPUT_SCHEMA.max_records,
+        "jobs with the output of a failure": OUTPUT_SCHEMA.max_records,
         "jobs with deleted output": OUTPUT_DELETION_SCHEMA.max_records,
         "jobs with retried, stopped or tolerated runs": RUN_DETAILS_SCHEMA.max_records,
         "pairs of a job and a node with a lock, parent, rerun or time setting": TICKET_SCHEMA.max_records,
