@@ -14,8 +14,6 @@ PORTS = (7001, 7002, 7003)
 
 INSTALLER = {".deb": "dpkg --install", ".rpm": "rpm --install --nodeps"}
 """RPM dependencies are not checked, because this distribution names them differently."""
-INSTALL_TIMEOUT_S = 180
-"""An installation compiles all modules, while the other workers' tests compete for the cores."""
 
 SERVER = """\
 [Service]
@@ -37,7 +35,7 @@ def installed(package: Path) -> Iterator[Machine]:
     """Boot a machine and install the package. The agent is unconfigured and does not run yet."""
     with machine() as booted:
         shutil.copy(package, booted.shared / f"leader{package.suffix}")
-        booted.do(f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}", within_s=INSTALL_TIMEOUT_S)
+        booted.do(f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}")
         start_servers(booted)
         yield booted
 

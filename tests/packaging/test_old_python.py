@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.packaging.built import download_locked_wheels
-from tests.packaging.installed import INSTALL_TIMEOUT_S, INSTALLER, installed
+from tests.packaging.installed import INSTALLER, installed
 from tests.packaging.machine import SHARED, machine
 from tests.packaging.pythons import PYTHONS
 from tests.support.node import PROJECT
@@ -44,7 +44,7 @@ def test_packages_build_and_run_with_a_versioned_interpreter() -> None:
         node.do(f"{MAKE} deb && {MAKE} rpm PYTHON=python3", within_s=700)
 
         for suffix, remove in ((".deb", "dpkg --purge"), (".rpm", "rpm --erase")):
-            node.do(f"{INSTALLER[suffix]} {SHARED}/source/dist/*{suffix}", within_s=INSTALL_TIMEOUT_S)
+            node.do(f"{INSTALLER[suffix]} {SHARED}/source/dist/*{suffix}")
             node.do("leader setup 10.0.0.11")
             until(lambda: node.succeeds("leader is-leader", user="nobody"), "the node leads")
             assert node.do("leader-once -c 'echo ran'") == "ran"

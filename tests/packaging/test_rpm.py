@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.installed import INSTALL_TIMEOUT_S, installed, lead, term, wait_until_leader
+from tests.packaging.installed import installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED
 from tests.packaging.pythons import PYTHONS
 
@@ -49,7 +49,7 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         assert booted.succeeds("test -x /etc/needrestart/restart.d/leader.service")
         lead(booted)
         before = term(booted)
-        booted.do(f"rpm --upgrade --force --nodeps {SHARED}/leader.rpm", within_s=INSTALL_TIMEOUT_S)
+        booted.do(f"rpm --upgrade --force --nodeps {SHARED}/leader.rpm")
         booted.wait_for_log("leader", "agent starts", count=2)
         wait_until_leader(booted)
         assert term(booted) == before
