@@ -22,6 +22,7 @@ VERSIONS = {
     "4214a6f6": "0.4.0",
     "8675ac3c": "0.5.0",
     "e3180216": "0.6.0",
+    "1c90e960": "0.7.0",
 }
 """The version number of each released commit, oldest first."""
 RELEASES = tuple(VERSIONS)
@@ -37,8 +38,8 @@ RELEASES_WITH_SERVICES = RELEASES[RELEASES.index("8675ac3c") :]
 """The releases that have services, known candidates, cron's table file and `alerts-v4`."""
 RELEASES_WITH_RUN_LOG = RELEASES[RELEASES.index("e3180216") :]
 """The releases that have the run log, messages between agents, and declared kinds of alerts."""
-RELEASES_WITH_RUN_TICKETS = RELEASES_WITH_RUN_LOG[1:]
-"""The releases after 0.6, which have run tickets, slow alerts and `job disable --all`."""
+RELEASES_WITH_RUN_TICKETS = RELEASES[RELEASES.index("1c90e960") :]
+"""The releases that have run tickets, `job disable --all`, output deletions and `leader cron`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Record the stored formats of a release by running its own programs. Needs root and takes 20 minutes.
+"""Record the stored formats of a release by running its own programs. Needs root and takes 30 minutes.
 
     python -m tests.samples.generate COMMIT
 
@@ -32,7 +32,19 @@ from tests.samples.job_controls import record_job_controls
 from tests.samples.maintenance import record_maintenance
 from tests.samples.outage import record_outage
 from tests.samples.recording import read_consistent_files, read_cron_files, read_responses, record_file, run
-from tests.samples.stored import DEPLOY, JOB_CONTROLS, MAINTENANCE, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
+from tests.samples.replica import record_replica
+from tests.samples.split import record_split
+from tests.samples.stored import (
+    DEPLOY,
+    JOB_CONTROLS,
+    MAINTENANCE,
+    OUTAGE,
+    PASSWORD,
+    REPLICA,
+    SAMPLES,
+    SERVER_ADDRESS,
+    SPLIT,
+)
 from tests.support.agents import Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.inventories import CrontabTree, inventory_of
@@ -113,6 +125,8 @@ def main() -> None:
             files |= {f"{MAINTENANCE}/{name}": text for name, text in record_maintenance(release).items()}
         if commit in RELEASES_WITH_RUN_TICKETS:
             files |= {f"{JOB_CONTROLS}/{name}": text for name, text in record_job_controls(release).items()}
+            files |= {f"{SPLIT}/{name}": text for name, text in record_split(release).items()}
+            files |= {f"{REPLICA}/{name}": text for name, text in record_replica(release).items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -60,7 +60,11 @@ def dump_database(path: Path) -> str:
             shutil.copy(file, directory)
         with closing(sqlite3.connect(Path(directory, path.name))) as db:
             (version,) = db.execute("PRAGMA user_version").fetchone()
-            return "\n".join((f"PRAGMA user_version = {version};", *db.iterdump(), ""))
+            pragmas = [f"PRAGMA user_version = {version};"]
+            (deletions_checksum,) = db.execute("PRAGMA application_id").fetchone()
+            if deletions_checksum:
+                pragmas.append(f"PRAGMA application_id = {deletions_checksum};")
+            return "\n".join((*pragmas, *db.iterdump(), ""))
 
 
 def read_consistent_files(

@@ -15,6 +15,8 @@ Each release has a directory that is named after its commit. Never edit or regen
     maintenance/ from version 0.6 on, a fourth cluster: the files of node a as above, `peer-messages.json`
                  with the messages between a and b, and `output.json` with what b printed for each job
     job-controls/ from version 0.7 on, node a of a fifth cluster, with waiting runs and all jobs disabled
+    split/       from version 0.7 on, node a after a second start, a deletion of output and a long drain
+    replica/     from version 0.7 on, a `leader cron` that is stopping during a rerun, with its stamps
 
 `run-log-1/` has version 1 of the run log with every kind of row, and in `commands.json` what was printed.
 `job-controls-1/` has the first version of the files in `job-controls/`.
@@ -26,6 +28,7 @@ from typing import Any
 
 SAMPLES = Path(__file__).parent
 OUTAGE, DEPLOY, MAINTENANCE, JOB_CONTROLS = "outage", "deploy", "maintenance", "job-controls"
+SPLIT, REPLICA = "split", "replica"
 BOOT_ID = "00000000-0000-0000-0000-000000000000"
 """Replaces the boot id of the machine that generated the samples."""
 PASSWORD = "sample-password"

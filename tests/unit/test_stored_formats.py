@@ -22,6 +22,8 @@ from leader.alerts.records import (
     DELIVERY_FAILURE_SCHEMA,
     NODE_ALERT_SCHEMA,
     SCAN_HISTORY_SCHEMA,
+    SECOND_START_SCHEMA,
+    SLOW_RUN_SCHEMA,
     V3_ALERT_SCHEMA,
     V4_ALERT_SCHEMA,
 )
@@ -36,9 +38,17 @@ from leader.catch_up.start_reports import START_REPORT_SCHEMA, encode_record
 from leader.cron_failover.state_file import open_cron_failover_file
 from leader.election.store import TermStore
 from leader.inventory.wire import decode_inventory, digest_of, encode_inventory
-from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA, STOP_REQUEST_SCHEMA
+from leader.job_history.records import (
+    DISABLE_ALL_SCHEMA,
+    DISABLE_SCHEMA,
+    HISTORY_SCHEMA,
+    OUTPUT_DELETION_SCHEMA,
+    OUTPUT_SCHEMA,
+    STOP_REQUEST_SCHEMA,
+)
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.run_control import RUN_DETAILS_SCHEMA
+from leader.job_history.tickets import TICKET_SCHEMA
 from leader.job_history.trend_file import JobTrendFile, decode_totals, encode_totals
 from leader.membership import entry as node_entry
 from leader.missed_runs import lease_check, line_history
@@ -79,8 +89,10 @@ from tests.samples.stored import (
     MAINTENANCE,
     OUTAGE,
     PASSWORD,
+    REPLICA,
     SAMPLES,
     SERVER_ADDRESS,
+    SPLIT,
     read_json,
     without_new_keys,
 )
@@ -108,12 +120,22 @@ SCHEMAS_0_3 = (
 )
 SCHEMAS_0_4 = (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA)
 SCHEMAS_0_5 = (*SCHEMAS_0_4, KNOWN_CANDIDATES_SCHEMA, V4_ALERT_SCHEMA)
+SCHEMAS_0_6 = (*SCHEMAS_0_5, CURRENT_ALERT_SCHEMA)
+SCHEMAS_0_7 = (
+    *SCHEMAS_0_6,
+    TICKET_SCHEMA,
+    DISABLE_ALL_SCHEMA,
+    OUTPUT_DELETION_SCHEMA,
+    SLOW_RUN_SCHEMA,
+    SECOND_START_SCHEMA,
+)
 SCHEMAS = {
     "0.2.0": FIRST_SCHEMAS,
     "0.3.0": SCHEMAS_0_3,
     "0.4.0": SCHEMAS_0_4,
     "0.5.0": SCHEMAS_0_5,
-    "0.6.0": (*SCHEMAS_0_5, CURRENT_ALERT_SCHEMA),
+    "0.6.0": SCHEMAS_0_6,
+    "0.7.0": SCHEMAS_0_7,
 }
 """The tables of shared records in each version."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
@@ -129,6 +151,7 @@ CLUSTERS = [
     *(f"{commit}/{DEPLOY}" for commit in RELEASES_WITH_SERVICES),
     *(f"{commit}/{MAINTENANCE}" for commit in RELEASES_WITH_RUN_LOG),
     *JOB_CONTROL_CLUSTERS,
+    *(f"{commit}/{name}" for commit in RELEASES_WITH_RUN_TICKETS for name in (SPLIT, REPLICA)),
 ]
 
 

@@ -43,7 +43,7 @@ def test_every_record_survives_decoding_and_encoding(sample: str) -> None:
     """That includes the new values in the older tables."""
     encoded = {
         f"{schema.name}/{key}": schema.encode(value)
-        for schema in (*SCHEMAS["0.6.0"], TICKET_SCHEMA, DISABLE_ALL_SCHEMA, SLOW_RUN_SCHEMA)
+        for schema in SCHEMAS["0.7.0"]
         for key, value in read_table(sample, schema).items()
     }
     assert_same_json(encoded, {record.path: json.loads(record.text) for record in redis_records(sample)})

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1798826808337,1798826889048);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1798826818132,'report:default','bf0ec77b356c7dae9558595d6858f4b0','done','a',1798826817313,70,0,45000,1,'',1798826818357,0,1);
+INSERT INTO "runs" VALUES(1798826818383,'archive:default','e0eb6a1c8c08d03ac10c1d4640d73cf7','failed','a',1798826817313,22,3,45000,1,'',1798826818601,1,1);
+INSERT INTO "runs" VALUES(1798826818584,'orphan:default','c6970e2f9951ce7bfb51d829b4dbfc77','stopped','a',1798826817313,37,75,45000,1,'dependency',1798826818811,1,1);
+INSERT INTO "runs" VALUES(1798826819267,'upload:default','a2fd3215f53c48f08ac832a4723435f6','done','a',1798826817313,15,0,45000,1,'',1798826819478,0,1);
+INSERT INTO "runs" VALUES(1798826819393,'index:default','5c7ea0c7db694da6950b20341722752f','done','a',1798826817313,13,0,45000,1,'',1798826819478,0,1);
+INSERT INTO "runs" VALUES(1798826819528,'dump:default','c835418637ea12a0a1ba7ffbcb44ce8a','running','a',1798826817313,0,0,45000,1,'',1798826819543,0,1);
+INSERT INTO "runs" VALUES(1798826887885,'cancelled:default','886a03f06cb69231d1a72f5deeb2a3f1','running','a',1798826817313,0,0,45000,1,'',1798826887896,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('archive:default',1,1,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('dump:default',0,1,0);
+INSERT INTO "shares" VALUES('index:default',0,1,0);
+INSERT INTO "shares" VALUES('orphan:default',1,1,0);
+INSERT INTO "shares" VALUES('report:default',0,1,0);
+INSERT INTO "shares" VALUES('upload:default',0,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

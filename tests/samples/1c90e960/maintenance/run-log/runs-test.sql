@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1798827548949,1798827608953);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1798827558112,'db-statistics:default','5240934c363c42b96db32ebb3fc13644','done','a',1798827557876,23,0,45000,1,'',1798827558332,0,1);
+INSERT INTO "runs" VALUES(1798827558266,'tolerated:default','6d90adbd147d6626d1a8b95b83042e8c','failed','a',1798827557876,18,3,45000,1,'',1798827558310,1,1);
+INSERT INTO "runs" VALUES(1798827558376,'retried:default','bc758514356488f165e0cddcccd1d087','failed','a',1798827557876,46,4,45000,2,'',1798827558443,1,1);
+INSERT INTO "runs" VALUES(1798827558546,'paged:default','791af68d570145a8dd8853b4143c247d','done','a',1798827557876,20,0,45000,1,'',1798827558587,0,1);
+INSERT INTO "runs" VALUES(1798827558678,'redirected:default','46ab9f13d510abc317a8207227f6b1e5','done','a',1798827557876,19,0,45000,1,'',1798827558893,0,1);
+INSERT INTO "runs" VALUES(1798827558786,'terminal:default','09b3cbbee5b0c792fc1b9ace65ff938f','done','a',1798827557876,19,0,45000,1,'',1798827558894,0,1);
+INSERT INTO "runs" VALUES(1798827558907,'cancelled:default','leader.manual-3bf0e4bebd001423ac2e6f0ad03fcc2d','stopped','a',1798827557876,1035,130,0,1,'ctrl-c',1798827559976,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('db-statistics:default',0,1,0);
+INSERT INTO "shares" VALUES('paged:default',0,1,0);
+INSERT INTO "shares" VALUES('redirected:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('terminal:default',0,1,0);
+INSERT INTO "shares" VALUES('tolerated:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

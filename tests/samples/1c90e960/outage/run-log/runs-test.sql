@@ -1,0 +1,35 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1798826892560,1798828422112);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1798826972744,'obsolete:default','e9382c3b98ade40fc95e17ec96b41800','done','a',1798826746803,47,0,45000,1,'',1798827702175,0,1);
+INSERT INTO "runs" VALUES(1798826973750,'retried:default','6de2901339623c7e72826c0e62dd83d9','done','a',1798826746803,55,0,45000,3,'',1798827702175,0,1);
+INSERT INTO "runs" VALUES(1798826974258,'retried:default','39c5ca9a1babfe9a8f5f7b78c5cf04aa','failed','a',1798826746803,19,3,1,1,'',1798827702175,1,1);
+INSERT INTO "runs" VALUES(1798826974922,'limited:default','8f71094d58dc672fed7ed25c5408faa0','stopped','a',1798826746803,1006,75,45000,1,'time-limit',1798827702175,1,1);
+INSERT INTO "runs" VALUES(1798826976618,'forced:default','leader.manual-56c5a5c931635610a8fb2eff9668c8c7','done','a',1798826746803,18,0,0,1,'',1798827702175,0,1);
+INSERT INTO "runs" VALUES(1798826977227,'stopped:default','4e03cc9a1de8307f20e552f520e43e6a','stopped','a',1798826746803,740,75,45000,1,'stop-request',1798827702175,1,1);
+INSERT INTO "runs" VALUES(1798827480000,'backup:default','leader.late-302-6ecc347701ee9e59f94d5768d7a9dff8','done','a',1798826746803,10,0,45000,1,'',1798828302101,0,1);
+INSERT INTO "runs" VALUES(1798828080000,'report:default','due-1798828080000','missed','a',0,0,0,45000,1,'',1798828381057,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('backup:default',0,1,0);
+INSERT INTO "shares" VALUES('forced:default',0,1,0);
+INSERT INTO "shares" VALUES('limited:default',1,1,0);
+INSERT INTO "shares" VALUES('obsolete:default',0,1,0);
+INSERT INTO "shares" VALUES('report:default',1,1,0);
+INSERT INTO "shares" VALUES('retried:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('stopped:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
