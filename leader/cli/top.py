@@ -3,12 +3,14 @@
 import asyncio
 import json
 import os
+import select
 import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from functools import partial
+from threading import Thread
 from typing import Any
 
 import typer
@@ -64,8 +66,22 @@ def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
     app = TopApp(
         DashboardSocketClient(agent.socket_path, agent.timeout), now_ns, in_ascii=not is_utf8(os.environ)
     )
+    Thread(target=_exit_on_hangup, args=(sys.stdin.fileno(),), daemon=True).start()
     app.run(mouse=False)
     raise typer.Exit(app.return_code or 0)
+
+
+def _exit_on_hangup(terminal: int) -> None:
+    """Wait until the terminal is gone, and then end the process.
+
+    SIGHUP normally does that, but `su -c` starts its command in a new session, which gets no such signal.
+    Textual would then read the end of its input in a busy loop. Asking it to quit does not help: its writer
+    thread dies on the closed terminal, and the event loop blocks on that thread's queue.
+    """
+    poller = select.poll()
+    poller.register(terminal, select.POLLHUP)
+    poller.poll()
+    os._exit(128 + signal.SIGHUP)
 
 
 def _run_command(command: list[str]) -> int:

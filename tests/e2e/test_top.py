@@ -1,7 +1,10 @@
 """`leader top` in a real terminal, with real keys, against real agents."""
 
+import os
+import pty
 import re
 import shlex
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,7 +14,7 @@ from uuid import uuid4
 import pytest
 
 from leader.tui.top.app import OFFLINE_MESSAGE
-from tests.e2e.terminal import on_terminal
+from tests.e2e.terminal import Terminal, on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
@@ -179,3 +182,20 @@ def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> Non
             screen.press("p")
             screen.shows("y: confirm")
             assert follower.status()["pause"] is None
+
+
+def test_top_exits_when_its_terminal_closes_without_sighup(tmp_path: Path) -> None:
+    """As under `su -c`, it is in a session without a controlling terminal."""
+    ours, theirs = pty.openpty()
+    command = [sys.executable, "-m", "leader", "top", f"--socket={tmp_path}/none"]
+    with subprocess.Popen(
+        command, stdin=theirs, stdout=theirs, stderr=theirs, env={"TERM": "xterm"}, start_new_session=True
+    ) as top:
+        os.close(theirs)
+        try:
+            with os.fdopen(ours):
+                Terminal(ours, top).shows("agent")
+                assert top.poll() is None
+            until(lambda: top.poll() is not None, "top exits")
+        finally:
+            top.kill()
