@@ -22,9 +22,12 @@ NEVER = frozenset[int]()
 """No exit code: the command never returns, so nothing after it runs."""
 
 KNOWN_EXIT_CODES = {"true": OK, ":": OK, "false": FAILED, "exit": NEVER, "exec": NEVER, "return": NEVER}
+TESTS = ("test", "[", "[[")
+COMPARISONS_WITH_ZERO = {"=": OK, "==": OK, "-eq": OK, "!=": FAILED, "-ne": FAILED, "-gt": FAILED}
 HARMLESS = {
     *KNOWN_EXIT_CODES,
-    *("cd", "set", "export", "umask", "sleep", "test", "[", "[[", ".", "source", "wait", "shift"),
+    *TESTS,
+    *("cd", "set", "export", "umask", "sleep", ".", "source", "wait", "shift"),
 }
 FILTERS = {"logger", "systemd-cat", "tee", "cat", "ts", "grep", "egrep", "sed", "awk", "sort", "head", "tail"}
 """Programs that do nothing when their piped input is empty."""
@@ -105,16 +108,48 @@ def _in_command_list(
             else:
                 continue
             later = tuple(pipelines[index + 1 :])
-            if not any(
-                "$?" in word.raw
-                for other in later
-                for command in _simple_commands(other.parts)
-                for word in command.words
-            ):
+            if not _handles_exit_code(call, pipeline, pipelines[index + 1 : first + 1]):
                 yield IncompleteCrontabGuard(
                     script, call, pipeline, later, operator, is_next=first == index + 1
                 )
-            return  # a line that uses $? checks the result itself
+            return
+
+
+def _handles_exit_code(
+    call: ParsedLeaderCommand, guard: ShellPipeline, later: Sequence[ShellPipeline]
+) -> bool:
+    """Return whether the line may use `$?` to tell a follower from the leader.
+
+    `later` has the pipelines after `guard`, up to the first one that seems to run on every node.
+
+    Not every `$?` does that. In `leader is-leader && job; curl URL/$?` it is meant to be the job's result,
+    and each follower reports a failure. So it counts only if it is the answer of the check alone, or if the
+    line branches on it in a way that the simulator cannot follow.
+    """
+    has_read_code = False
+    for pipeline in later:
+        if has_read_code and any(
+            isinstance(part, CompoundShellCommand) and part.kind == "case" for part in pipeline.parts
+        ):
+            return True
+        is_after_check = (
+            pipeline is later[0] and call.name in ("is-leader", "wait") and guard.operator != "&&"
+        )
+        for command in _simple_commands(pipeline.parts):
+            if not command.words or _codes_that_pass(command):
+                continue
+            has_read_code |= any("$?" in word.raw for word in command.words)
+            if has_read_code and (is_after_check or command.words[0].text in TESTS):
+                return True
+    return False
+
+
+def _codes_that_pass(command: SimpleShellCommand) -> frozenset[int] | None:
+    """Return the exit codes that pass a test such as `[ $? = 0 ]`, or None for any other command."""
+    match [word.text for word in command.words if word.text not in ("]", "]]")]:
+        case [program, "$?", operator, "0"] if program in TESTS:
+            return COMPARISONS_WITH_ZERO.get(operator)
+    return None
 
 
 def _guards(
@@ -164,6 +199,8 @@ class _ShellSimulator:
 
     def __init__(self, *, is_leader: bool) -> None:
         self._is_leader = is_leader
+        self._last_codes = OK
+        """The possible values of `$?`."""
         self.executed: set[int] = set()
 
     def script(self, script: ParsedShellLine) -> frozenset[int]:
@@ -179,10 +216,12 @@ class _ShellSimulator:
             if operator not in ("&&", "||"):
                 codes = self._pipeline(script, pipeline)
             elif (required := OK if operator == "&&" else FAILED) <= codes:
+                self._last_codes = required
                 codes = (codes - required) | self._pipeline(script, pipeline)
             operator = pipeline.operator
             if operator == "&":
                 codes = OK
+            self._last_codes = codes
             if not codes and operator not in ("&&", "||"):
                 return NEVER
         return codes
@@ -217,7 +256,9 @@ class _ShellSimulator:
         if len(lists) == 1:
             return self._command_list(script, lists[0])
         condition = self._command_list(script, lists[0])
+        self._last_codes = OK
         then_codes = self._command_list(script, lists[1]) if condition >= OK else NEVER
+        self._last_codes = FAILED
         return then_codes | (self._if(script, lists[2:]) if condition >= FAILED else NEVER)
 
     def _simple(self, script: ParsedShellLine, simple: SimpleShellCommand) -> frozenset[int]:
@@ -227,6 +268,8 @@ class _ShellSimulator:
             return self._call(call, nested)
         if nested:
             return self.script(nested)
+        if passing := _codes_that_pass(simple):
+            return frozenset(int(code not in passing) for code in self._last_codes)
         programs = [word for word in simple.words if "=" not in word.text]
         return KNOWN_EXIT_CODES.get(program_name(programs[0]), EITHER) if programs else OK
 
