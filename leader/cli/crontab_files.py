@@ -25,6 +25,7 @@ from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefin
 from leader.doctor.cron_lock_rules import find_flock_lines
 from leader.doctor.crontab import check_crontab
 from leader.errors import UsageError
+from leader.jobs.crontab_shell import current_user
 from leader.model.schedule import UTC
 
 ANACRONTAB = "/etc/anacrontab"
@@ -40,7 +41,10 @@ def find_crontabs(root: Path = Path("/")) -> list[str]:
     Files that cron ignores because of their name or directory are included, unless they are backups.
     """
     host = replace(local_host(), root=root)
-    system, *others = list_crontabs(host, CRON_SPOOLS, on_unreadable=lambda _directory: None)
+    unreadable: list[str] = []
+    system, *others = list_crontabs(host, CRON_SPOOLS, unreadable.append)
+    # An ordinary user cannot list the spool, but `read_crontab` gets their own file from `crontab -l`.
+    others += [f"{spool}/{current_user()}" for spool in host.cron.spools if spool in unreadable][:1]
     others = [name for name in others if crontab_user(name) or not is_backup(name, host.cron)]
     paths = (str(host.path(name)) for name in (system, ANACRONTAB, *others))
     return [path for path in paths if _may_mention_leader(path, host)]
