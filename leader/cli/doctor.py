@@ -16,7 +16,7 @@ import typer
 
 from leader import __version__
 from leader.api.job_control import fetch_annotations, fetch_job_status
-from leader.api.queries import ReadOnlyAgentClient
+from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request
 from leader.base.clock import now_ns, wall_ms
 from leader.base.durations import MILLISECOND_NS
@@ -30,13 +30,13 @@ from leader.cli.host_facts import collect_agent_facts, collect_host_facts, liste
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_safeguards
 from leader.config.keys import VARIABLES
-from leader.config.load import configuration_path, load
+from leader.config.load import DEFAULT_PATH, configuration_path, load
 from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
 from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.job_lines import cron_root
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
-from leader.doctor.configuration import CONFIGURATION_SKIPPED, check_values
+from leader.doctor.configuration import CONFIGURATION_SKIPPED, CONFIGURED_ELSEWHERE, check_values
 from leader.doctor.cron_chain_rules import ClusterJobFacts
 from leader.doctor.inventory import check_command_differences, check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
@@ -241,7 +241,9 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
         found = check_crontabs(paths, None, socket)
         print_findings(found, checked, None, as_json=as_json, is_verbose=verbose)
         raise typer.Exit(int(needs_attention(found)))
-    loaded, found = check_configuration(config)
+    agent = make_client(socket, timeout)
+    is_skipped = not has_configuration(config) and _is_configured_elsewhere(agent)
+    loaded, found = (None, [CONFIGURED_ELSEWHERE]) if is_skipped else check_configuration(config)
     if loaded is not None and sys.stderr.isatty():
         seconds = math.ceil(loaded.quorum.held_lease_ms * WATCHED_LEASES / 1000)
         print(f"Watching the Redis servers and the other nodes for {seconds} s …", file=sys.stderr)
@@ -249,7 +251,6 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
         asyncio.run(check_cluster(loaded, timeout_ms)) if loaded else ([], [], {})
     )
     checked = [*cluster_facts, "the agent", "this machine", *checked]
-    agent = make_client(socket, timeout)
     check = check_crontabs if crontabs else check_installed_crontabs
     found += check(paths, loaded, socket, ClusterJobFacts(_fetch_job_names(agent) if paths else None, older))
     found += findings
@@ -260,7 +261,19 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     found += findings
     checked += safeguard_facts
     print_findings(found, checked, verdict, as_json=as_json, is_verbose=verbose)
-    raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
+    raise typer.Exit(int(needs_attention(found)) if loaded or is_skipped else ConfigurationError.exit_code)
+
+
+def _is_configured_elsewhere(agent: ReadOnlyAgentClient) -> bool:
+    """Return whether an agent runs, with settings from its variables or from a file other than the default.
+
+    The doctor does not read a file that the agent names, because root must not trust the agent's account.
+    """
+    try:
+        source = fetch_document(agent, "/v1/quorum")["source"]
+    except (LeaderError, KeyError):
+        return False
+    return source not in (DEFAULT_PATH, os.path.realpath(DEFAULT_PATH))
 
 
 def _fetch_job_names(agent: ReadOnlyAgentClient) -> set[str] | None:
@@ -276,11 +289,14 @@ def is_node(config: str, socket: str) -> bool:
 
     A configuration file, a configuration variable in the environment or a running agent is sufficient.
     """
+    path = choose_client_socket(os.environ, socket)
+    return has_configuration(config) or listener_credentials(path) != (0, 0)
+
+
+def has_configuration(config: str) -> bool:
+    """Return whether this command has a configuration to check: a file, or its own variables."""
     has_file = bool(config) or may_exist(configuration_path(None, os.environ))
-    has_variables = any(os.environ.get(name) for name in ("LEADER_CONFIG", *VARIABLES))
-    return (
-        has_file or has_variables or listener_credentials(choose_client_socket(os.environ, socket)) != (0, 0)
-    )
+    return has_file or any(os.environ.get(name) for name in ("LEADER_CONFIG", *VARIABLES))
 
 
 def print_findings(

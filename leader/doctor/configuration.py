@@ -158,3 +158,12 @@ def skipped_configuration_note(reason: str) -> DoctorFinding:
     summary = "election names and [jobs] users were not checked, because no configuration could be read"
     remedy = "run this as root on a node, or give a copy of leader.toml with --config"
     return DoctorFinding(FindingSeverity.INFO, CONFIGURATION_SKIPPED, summary, reason, remedy)
+
+
+CONFIGURED_ELSEWHERE = DoctorFinding(
+    FindingSeverity.INFO,
+    CONFIGURATION_SKIPPED,
+    "the configuration and the Redis servers were not checked",
+    "the agent has its settings from its own variables, or from another file",
+    "run the doctor with the agent's LEADER_ variables, or give its file with --config",
+)
