@@ -17,6 +17,7 @@ from leader.model.services import MAX_SERVICES
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.integration.long_leases import RESTART_LEASE_S, long_lease_cluster
 from tests.support.agents import Node
+from tests.support.pages import blocks
 from tests.support.polling import WAIT_TIMEOUT_S, always, until
 from tests.support.processes import run, running
 from tests.support.services import (
@@ -279,3 +280,23 @@ def test_user_who_may_not_run_jobs_cannot_block_a_service(node: Node, copies: Da
         copies.wait_for("a starts")
     listing = run([*AS_NOBODY[:4], "ls", str(node.directory / "service-locks")], node.base_environment())
     assert "Permission denied" in listing.stderr
+
+
+def test_library_guides_command_restarts_a_program_that_crashes_while_leading(node: Node, tmp_path) -> None:
+    """The program raises an exception in its first block, and works in the second."""
+    (tmp_path / "app.py").write_text(
+        "import leader, pathlib\n"
+        "starts = pathlib.Path(__file__).with_name('starts')\n"
+        "with leader.Client(timeout=30).run_while_leader() as lead:\n"
+        "    starts.write_text('second' if starts.exists() else 'first')\n"
+        "    assert starts.read_text() == 'second'\n"
+        "    lead.lost.wait()\n"
+    )
+    *arguments, _python, program = shlex.split(*blocks("sh", "When the program crashes"))[1:]
+    service = node.begin(*arguments, sys.executable, str(tmp_path / program))
+    try:
+        starts = tmp_path / "starts"
+        until(lambda: starts.exists() and starts.read_text() == "second", "the program works again")
+    finally:
+        service.terminate()
+        service.wait(WAIT_TIMEOUT_S)
