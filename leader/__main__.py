@@ -1,7 +1,7 @@
 """The entry points, which dispatch to a fast path or to the full CLI.
 
 Cron runs `leader is-leader` before each job on each node, so it uses only a few built-in modules. `run`,
-`once`, `fence` and `leader-once` also load little. Do not add top-level imports here.
+`once`, `fence`, `leader-once` and the health probes also load little. Do not add top-level imports here.
 """
 
 import posix
@@ -65,7 +65,7 @@ def report_os_error(error: OSError, program: str = "") -> int:
 
 
 def run_fast(command: str = "") -> None:
-    """Run `is-leader`, `run`, `once` or `fence` without loading the full CLI, and exit.
+    """Run `is-leader`, `run`, `once`, `fence` or a health probe without loading the full CLI, and exit.
 
     For any other command or a request for help, return so that the caller can load the full CLI.
     """
@@ -73,6 +73,10 @@ def run_fast(command: str = "") -> None:
         from leader.fastpath import is_leader
 
         run_and_exit(is_leader)
+    if command == "health":
+        from leader.api.probes import main as probe
+
+        run_and_exit(probe)
     disable_gc()
     if command == "run":
         from leader.jobs.run import main as run

@@ -34,6 +34,8 @@ python = "%d.%d" % sys.version_info[:2]
 if python not in {PYTHONS}:
     remedy = "install Python {PYTHONS[0]} to {PYTHONS[-1]}, and then reinstall leader"
     print("leader: this package does not run on Python %s: %s" % (python, remedy), file=sys.stderr)
+    if sys.argv[1:2] == ["health"] and ("--live" in sys.argv or "--ready" in sys.argv):
+        sys.exit(1)
     sys.exit(75 if sys.argv[1:2] in (["-c"], ["once"], ["run"], ["fence"]) else 3)
 """
 """The linked `python3` can become any version. A failed import would exit 1, which means "not the leader"."""

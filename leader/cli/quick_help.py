@@ -211,7 +211,13 @@ def status(
     raise NotImplementedError
 
 
-def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutOption = LONG_TIMEOUT) -> None:
+def health(
+    election: OneOrAll = "",
+    live: bool = typer.Option(False, "--live", help="Only ask whether the agent works; exit 0 or 1."),
+    ready: bool = typer.Option(False, "--ready", help="Only ask whether it reaches a majority; exit 0 or 1."),
+    socket: SocketOption = "",
+    timeout: TimeoutOption = LONG_TIMEOUT,
+) -> None:
     """Print a Nagios status line with performance data; exit 0 OK, 1 WARNING, 2 CRITICAL or 3 UNKNOWN.
 
     CRITICAL: there is no leader or no majority of the Redis servers, or the leader cannot run the jobs.

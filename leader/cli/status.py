@@ -36,7 +36,8 @@ def main(arguments: list[str]) -> int | None:
     """
     command = arguments[0]
     options = ("--socket", "--timeout", *(["--limit"] if command == "history" else []))
-    flags = {"health": (), "status": ("--json", "--safeguards")}.get(command, ("--json",))
+    # `run_fast` has already run a probe. Its flags get here only with --help, or as advice for a typo.
+    flags = {"health": ("--live", "--ready"), "status": ("--json", "--safeguards")}.get(command, ("--json",))
     parsed = parse_arguments(arguments[1:], options, flags, f"`leader {command} --help`")
     if parsed is None:
         return None

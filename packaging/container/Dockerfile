@@ -22,6 +22,6 @@ ENV PATH=/opt/leader/bin:$PATH LEADER_RUNTIME_DIR=/run/leader LEADER_STATE_DIR=/
 VOLUME ["/run/leader", "/var/lib/leader"]
 USER 900
 # Checks only the agent: a Redis outage is no reason to replace the container.
-HEALTHCHECK --interval=10s --timeout=8s --start-period=30s CMD ["python", "-m", "leader.api.alive"]
+HEALTHCHECK --interval=10s --timeout=8s --start-period=30s CMD ["leader", "health", "--live"]
 ENTRYPOINT ["leader"]
 CMD ["agent"]

@@ -39,11 +39,11 @@ exec(compile(open({script!r}).read(), {script!r}, "exec"))
 """
 
 
-def loaded_modules(ask: IsLeaderRunner, *arguments: str) -> set[str]:
-    """Return the modules that `is-leader` loads with these arguments, beyond those of Python's startup."""
+def loaded_modules(ask: IsLeaderRunner, *arguments: str, command: str = "is-leader") -> set[str]:
+    """Return the modules that a command loads with these arguments, beyond those of Python's startup."""
     python = str(Path(ask.program).with_name("python"))
     at_startup = run([python, "-P", "-c", "import sys; print(*sys.modules)"], ask.environment).output.split()
-    code = PRINT_MODULES.format(argv=[ask.program, "is-leader", *arguments], script=f"{ask.program}-python")
+    code = PRINT_MODULES.format(argv=[ask.program, command, *arguments], script=f"{ask.program}-python")
     lines = run([python, "-P", "-c", code], ask.environment).stderr.splitlines()
     return {line for line in lines if not line.startswith("leader is-leader: ")} - {*at_startup, "atexit"}
 
@@ -53,6 +53,13 @@ def test_is_leader_imports_only_allowed_modules(path: Path, ask: IsLeaderRunner)
     with process(path):
         for arguments in ([], ["-v"], ["nope"], ["--bogus"], ["--socket", "/nowhere"]):
             assert loaded_modules(ask, *arguments) == ALLOWED_MODULES
+
+
+def test_health_probe_imports_only_one_more_module(path: Path, ask: IsLeaderRunner) -> None:
+    """Above all, it loads neither typer nor rich."""
+    with process(path):
+        added = loaded_modules(ask, "--live", command="health") - ALLOWED_MODULES
+    assert added == {"leader.api", "leader.api.probes"}
 
 
 def test_duration_option_imports_only_the_duration_parser(path: Path, ask: IsLeaderRunner) -> None:

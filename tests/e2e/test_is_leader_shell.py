@@ -344,8 +344,15 @@ def test_fork_failure_resolving_symlink_gives_the_commands_error_code(
     (tmp_path / "link").symlink_to(script.path)
     script.path = tmp_path / "link"
     limited = (*NOBODY, "prlimit", "--nproc=0")
-    for command, code in {"is-leader": 3, "run": 75, "once": 75, "fence": 75, "status": 3}.items():
-        ended = script(command, by=shell, command_prefix=limited)
+    for command, code in {
+        "is-leader": 3,
+        "run": 75,
+        "once": 75,
+        "fence": 75,
+        "health": 3,
+        "health --live": 1,
+    }.items():
+        ended = script(*command.split(), by=shell, command_prefix=limited)
         assert (ended.code, ended.output) == (code, "")
         assert "fork" in ended.stderr
 

@@ -58,6 +58,7 @@ def test_unsupported_python_is_refused_with_the_supported_versions(deb: Path) ->
         node.do(f"ln -sf {find_python39()} /usr/bin/python3")
         for command, code in (
             ("leader is-leader", 3),
+            ("leader health --ready", 1),
             ("leader once a -- true", 75),
             ("leader-once -c true", 75),
         ):
