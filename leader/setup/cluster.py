@@ -1,7 +1,9 @@
 """Create the configuration of a new cluster, or install that of an existing one."""
 
 import re
+import tomllib
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 import tomlkit
 
@@ -24,6 +26,7 @@ from leader.setup.servers import (
     query_servers,
     stored_lease_ms,
 )
+from leader.setup.toml_edit import replace_key
 
 SERVER_COUNTS = (1, 3, 5)
 PORT = 7380
@@ -32,6 +35,8 @@ SINGLE_SERVER_LEASE = "10s"
 """For one external server. No other vote covers its stalls, so a renewal needs more time."""
 CONFIG_PATH = f"{files.FOLDER}/{files.CONFIGURATION}"
 CHANGE_ADVICE = "to change them, run `leader quorum --set ADDRESS…`"
+START_OVER_ADVICE = f"{files.LEAVE_ADVICE}, then repeat this command with a new name after --cluster"
+"""Under its old name, the cluster would meet the settings that the servers still store (rule R10)."""
 
 
 def load_local_config() -> Config:
@@ -87,10 +92,9 @@ def create_cluster(
     listed = from_document({"cluster": "new", "quorum": {"instances": urls}}, "leader setup").quorum
     if any(parse_address(url).on_this_machine for url in urls):
         raise UsageError("other machines cannot reach an address such as 127.0.0.1: use a network address")
-    if not are_external:
-        local = [instance.host for instance in listed.instances if local_addresses(instance.host)]
-        if len(local) > 1:
-            raise UsageError(f"{local[0]} and {local[1]} are both this machine: list each machine once")
+    local = [] if are_external else [each.host for each in listed.instances if local_addresses(each.host)]
+    if len(local) > 1:
+        raise UsageError(f"{local[0]} and {local[1]} are both this machine: list each machine once")
     existing, cluster = files.read_existing(), name or files.DEFAULT_CLUSTER
     if files.CONFIGURATION in existing:
         own = load_local_config()
@@ -98,10 +102,13 @@ def create_cluster(
             raise Refused(f"this machine is a node of cluster {own.cluster}: {files.LEAVE_ADVICE}")
         if own.quorum.fingerprint == listed.fingerprint:
             return
-        if are_external or not runs_servers(own):
-            raise Refused(f"{CONFIG_PATH} lists other servers: {CHANGE_ADVICE}; {files.LEAVE_ADVICE}")
+        if not runs_servers(own):
+            raise Refused(f"{CONFIG_PATH} lists other servers: {CHANGE_ADVICE}; {START_OVER_ADVICE}")
         _check_alone(own, len(urls), had_leader=has_had_leader(own))
-        _replace_servers(own, urls)
+        if are_external:
+            _switch_to_external_servers(external_server_files(own.cluster, listed.instances, read_password))
+        else:
+            _replace_servers(own, urls)
     elif are_external:
         install_files(external_server_files(cluster, listed.instances, read_password), check_voters)
     else:
@@ -121,10 +128,11 @@ def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
     local = find_local_server(own)
     answering = {name for name, reply in query_servers(own).items() if isinstance(reply, HeartbeatReply)}
     is_trial = len(own.quorum.all_instances) == len(answering) == new_count == 1
+    advice = f"{CHANGE_ADVICE}; {START_OVER_ADVICE}"
     if answering - {local[0].name if local else ""} or other_nodes(own):
-        raise Refused(f"{CONFIG_PATH} lists other servers, and another node has joined: {CHANGE_ADVICE}")
+        raise Refused(f"{CONFIG_PATH} lists other servers, and another node has joined: {advice}")
     if own.quorum.generation > 1 or (had_leader and not is_trial):
-        raise Refused(f"{CONFIG_PATH} lists other servers, which have elected a leader: {CHANGE_ADVICE}")
+        raise Refused(f"{CONFIG_PATH} lists other servers, which have elected a leader: {advice}")
 
 
 def _replace_servers(own: Config, urls: list[str]) -> None:
@@ -136,9 +144,30 @@ def _replace_servers(own: Config, urls: list[str]) -> None:
         if local := find_local_server(config):
             check_server_starts(config)
         check_unused(config, [local[0].name] if local and find_local_server(own) else [])
+    _stop_and_replace_files(new_files)
+
+
+def _switch_to_external_servers(external: files.SetupFiles) -> None:
+    """Recreate the cluster with the servers and the password of `external`, and keep the other settings."""
+    text = files.read_existing()[files.CONFIGURATION]
+    old, new = tomllib.loads(merge_jobs_tables(text)), tomllib.loads(external[files.CONFIGURATION])
+    keys = [("quorum", key) for key in old["quorum"] | new["quorum"]]
+    # Setup has turned these on for its own encrypted servers. Output must not reach others without consent.
+    keys += [("jobs", key) for key in ("keep_output", "log_output") if key in old.get("jobs", {})]
+    for table, key in keys:
+        text = replace_key(text, (table, key), new.get(table, {}).get(key))
+    new_files = {**external, files.CONFIGURATION: text}
+    with files.staged_config(new_files) as config:
+        check_voters(config)
+    _stop_and_replace_files(new_files)
+
+
+def _stop_and_replace_files(new_files: files.SetupFiles) -> None:
     if services.has_systemd_units():
         services.systemctl(f"disable --now {services.AGENT} {services.REDIS}")
     files.write(new_files)
+    for name in set(files.NAMES) - set(new_files):
+        Path(files.FOLDER, name).unlink(missing_ok=True)
 
 
 def generate_new_secrets() -> None:
@@ -166,7 +195,12 @@ def install_files(new_files: files.SetupFiles, check: Callable[[Config], None]) 
 
 def server_url(address: str) -> str:
     """Build the URL of a Redis server managed by `leader setup` from its host name or IP address."""
-    if with_port := re.fullmatch(r"(\[.*\]|[^:]*):\d+", address):
+    if with_port := re.fullmatch(r"(\[.*\]|[^:]*):(\d+)", address):
+        if with_port[2] != str(PORT):
+            raise UsageError(
+                f"for an existing Redis server, write its URL: redis://{address}, or rediss://{address} with "
+                f"TLS; only a machine on which setup should start a new server is listed without a port"
+            )
         raise UsageError(
             f"leave out the port and write {with_port[1]}: setup's servers always use port {PORT}"
         )

@@ -4,6 +4,7 @@ import asyncio
 import socket
 from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import replace
 
 from leader.config.model import Config
 from leader.election.configuration import compatibility_key
@@ -30,6 +31,21 @@ UNREACHABLE_ERRORS = {
 
 DNS_ERRORS = {RedisProblemKind.NAME_NOT_FOUND, RedisProblemKind.RESOLVER_HUNG}
 """The errors for a host name that does not resolve."""
+
+_TLS_FILE_ADVICE = (
+    "{advice}; setup has no option for TLS files, so if you need one, begin with `leader config init`"
+)
+SETUP_ADVICE = {
+    RedisProblemKind.WRONG_PASSWORD: (
+        "repeat this command with the right password; an ACL user goes into each URL, as in redis://USER@HOST"
+    ),
+    RedisProblemKind.NOT_AUTHENTICATED: "repeat this command, and type it at the prompt or pipe it in",
+    RedisProblemKind.NO_PASSWORD_SET: "repeat this command, and leave the password empty",
+    RedisProblemKind.PROTECTED: "set a password there (requirepass), and repeat this command",
+    RedisProblemKind.CERTIFICATE: _TLS_FILE_ADVICE,
+    RedisProblemKind.TLS: _TLS_FILE_ADVICE,
+}
+"""The agent's advice for these errors names keys of the configuration file, which does not exist yet."""
 
 LIVE_LEASES = 3
 """A node counts as live if it has registered within this many leases."""
@@ -109,7 +125,8 @@ def check_voters(config: Config) -> None:
     """
     for result in query_servers(config).values():
         if isinstance(result, RedisProblem):
-            raise Refused(result.message)
+            advice = SETUP_ADVICE.get(result.kind, "{advice}").format(advice=result.advice)
+            raise Refused(replace(result, advice=advice).message)
         _check_stored_configuration(config, result)
 
 
@@ -174,13 +191,15 @@ def check_step(own: Config, offered: Config) -> None:
 
 def _check_stored_configuration(config: Config, reply: HeartbeatReply) -> None:
     stored, own = reply.configuration, compatibility_key(config)
+    alternative = "to start over as a separate cluster, list its servers with a new name after --cluster"
     if stored and stored.generation > own.generation:
         raise Refused(
             f"this join token or server list is outdated: cluster {config.cluster} is at generation "
-            f"{stored.generation}, so get a new token with `leader setup --token` on {reply.configured_by}"
+            f"{stored.generation}, so get a new token with `leader setup --token` on {reply.configured_by}; "
+            f"{alternative}"
         )
     if stored and stored != own and not stored.is_adjacent_to(own):
         raise Refused(
             f"node {reply.configured_by} has led cluster {config.cluster} there with other servers or "
-            "another lease: use the join token from `leader setup --token` on that node"
+            f"another lease: use the join token from `leader setup --token` on that node; {alternative}"
         )
