@@ -2,6 +2,8 @@
 
 import socket
 from collections.abc import Sequence
+from contextlib import suppress
+from ipaddress import ip_address
 
 from leader.config.address import is_loopback
 from leader.config.model import RedisServerConfig
@@ -21,6 +23,14 @@ def is_own_name(host: str) -> bool:
     """
     is_host_name = host.lower().rstrip(".") == socket.gethostname().lower()
     return is_host_name or any(map(is_loopback, resolve_host(host)))
+
+
+def can_listen_on(host: str) -> bool:
+    """Return whether `host` is an address of this machine, or stands for all of them, as 0.0.0.0 does."""
+    return any(
+        ip_address(address).is_unspecified or is_loopback(address) or _is_assigned(address)
+        for address in resolve_host(host)
+    )
 
 
 def hosts_server(servers: Sequence[RedisServerConfig]) -> bool:
@@ -57,3 +67,13 @@ def _is_assigned(address: str) -> bool:
             return bool(probe.getsockname()[0] == address)
     except OSError:
         return False
+
+
+def source_address(host: str) -> str:
+    """Return this machine's address on the route to `host`, or "" if there is none. No packet is sent."""
+    for address in resolve_host(host):
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((address, _ANY_PORT))
+            return str(probe.getsockname()[0])
+    return ""

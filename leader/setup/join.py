@@ -4,21 +4,25 @@ from leader.config.model import Config
 from leader.election.configuration import compatibility_key
 from leader.errors import Refused
 from leader.setup import files
+from leader.setup.addresses import can_listen_on, source_address
 from leader.setup.cluster import install_files, load_local_config
 from leader.setup.quorum_edit import read_step, write_step
 from leader.setup.servers import check_cluster, check_local_server, check_step
 from leader.setup.toml_edit import replace_key
 
 
-def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: bool = False) -> None:
+def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: bool = False) -> str:
     """Install the configuration files from a join token, or update them if this node has already joined.
 
     An `observer` node never leads. `rotate` lets the token replace this node's secrets.
 
+    If the token's `[api] listen` is another machine's address, the agent could not start with it. That key is
+    then left out, and the result is a value to suggest instead. Otherwise the result is "".
+
     Raises:
         Refused: the token is outdated or from another cluster; nothing was changed.
     """
-    existing = files.read_existing()
+    existing, own_listen = files.read_existing(), ""
     with files.staged_config(token) as offered:
         if is_member := set(token) <= set(existing):
             own = load_local_config()
@@ -31,6 +35,8 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
                 text = write_step(text, read_step(token[files.CONFIGURATION]))
         else:
             text = token[files.CONFIGURATION]
+            if own_listen := _suggest_listen_address(offered.api.listen):
+                text = replace_key(text, ("api", "listen"), None)
     if observer:
         text = replace_key(text, ("node", "observer"), value=True)
     updated = {**token, files.CONFIGURATION: text}
@@ -39,6 +45,17 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
             files.write(updated)
     else:
         install_files(updated, check_cluster)
+    return own_listen
+
+
+def _suggest_listen_address(listen: str) -> str:
+    """Return this machine's counterpart of another one's `HOST:PORT`, or "" if `listen` works here too."""
+    host, _, port = listen.rpartition(":")
+    host = host.strip("[]")
+    if not listen or can_listen_on(host):
+        return ""
+    own = source_address(host) or "ADDRESS"
+    return f"[{own}]:{port}" if ":" in own else f"{own}:{port}"
 
 
 def _supersedes(offered: Config, own: Config) -> bool:
