@@ -104,6 +104,7 @@ PROCESS = [
     "integration/test_socket_rights.py",
     "packaging/test_catch_up_service.py",
     "packaging/test_hardening.py",
+    "packaging/test_install_service.py",
     "packaging/test_scanner.py",
     # The quick start is not here: a stall can exceed the timeout of `leader setup --join`.
 ]

@@ -30,7 +30,7 @@ COMMAND_GROUPS = {
     },
     "Setting up and changing the cluster": {
         "demo": ("leader.cli.demo", "Show elections, crashes and failovers on this machine."),
-        "setup": ("leader.cli.setup", "Make this machine a node, and one of the Redis servers."),
+        "setup": ("leader.cli.setup.command", "Make this machine a node, and one of the Redis servers."),
         "config": ("leader.cli.config", "Check, show or change the configuration."),
         "quorum": ("leader.cli.quorum", "Show or change the Redis servers and the lease."),
         "forget": ("leader.cli.control", "Remove a decommissioned node from the registry."),

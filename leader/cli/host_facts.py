@@ -18,6 +18,7 @@ from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
 from leader.problems.verdict import Verdict
 from leader.server.peers import read_peer_credentials
+from leader.setup.installation.system_files import change_over_command
 from leader.setup.services import find_disabled_units
 from leader.tui.decode import read_history
 
@@ -60,6 +61,7 @@ def collect_host_facts(agent_socket: str, agent_pid: int, config: Config | None 
         in_container="KUBERNETES_SERVICE_HOST" in os.environ or any(map(may_exist, _CONTAINER_MARKERS)),
         missing_watchdog="" if not watchdog or may_exist(watchdog) else watchdog,
         disabled_units=find_disabled_units(config) if config else (),
+        change_over_command=change_over_command(),
     )
 
 

@@ -207,6 +207,8 @@ class HostDiagnosticData:
     """The path of the configured watchdog device, if it does not exist."""
     disabled_units: tuple[str, ...] = ()
     """This node's systemd units that run now, but would not start at the next boot."""
+    change_over_command: str = ""
+    """The remedy if the units of an installation with pip override those of the package."""
 
 
 def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
@@ -296,4 +298,12 @@ def _units(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             f"{unit}.service runs, but is not enabled",
             "it will not start at the next boot",
             f"systemctl enable {unit}",
+        )
+    if facts.change_over_command:
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
+            "host-unit-overridden",
+            "the units of an installation with pip override the package's",
+            "they miss the package's upgrades, and crontabs cannot be scanned once that environment is gone",
+            facts.change_over_command,
         )

@@ -1,4 +1,4 @@
-"""Cluster setup: configuration files, join tokens and the local Redis server.
+"""Cluster setup: configuration files, join tokens, the local Redis server and the service after pip.
 
-Read `cluster.py` first, then `tokens.py` and `join.py`. `cli/setup.py` puts the steps in order.
+Read `cluster.py` first, then `tokens.py` and `join.py`. `cli/setup/command.py` puts the steps in order.
 """

@@ -8,6 +8,7 @@ from pathlib import Path
 from time import sleep
 
 from leader.base.clock import now_ns
+from leader.base.files import read_stripped
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.redis_client.error_replies import RedisProblemKind
@@ -22,10 +23,15 @@ START_TIMEOUT_NS, POLL_INTERVAL_S = 30_000_000_000, 0.2
 AGENT, REDIS = "leader", "leader-redis"
 
 
+def has_systemd() -> bool:
+    """Return whether systemd runs."""
+    return Path(SYSTEMD_RUNTIME).exists()
+
+
 def has_systemd_units() -> bool:
-    """Return whether systemd runs and the units are installed, by a package or by hand."""
+    """Return whether systemd runs and the units are installed, in whichever way."""
     units = (f"{directory}/{REDIS}.service" for directory in UNIT_DIRECTORIES)
-    return Path(SYSTEMD_RUNTIME).exists() and any(map(os.path.exists, units))
+    return has_systemd() and any(map(os.path.exists, units))
 
 
 def systemctl(arguments: str) -> None:
@@ -69,6 +75,28 @@ def start_agent(*, reload: bool) -> None:
     """
     systemctl(f"enable {AGENT}")
     systemctl(f"{'reload-or-restart' if reload else 'start'} {AGENT}")
+
+
+def reload_units() -> None:
+    """Have systemd read the unit files again.
+
+    Raises:
+        Refused: the command failed.
+    """
+    done = _run("systemctl daemon-reload")
+    if done.returncode:
+        raise Refused(f"`systemctl daemon-reload` failed: {done.stderr.strip()}")
+
+
+def agent_runs_outside(environment: Path) -> bool:
+    """Return whether the agent's service runs with an interpreter that `environment` does not have.
+
+    A reload executes that same interpreter again, so only a restart moves the agent to this environment.
+    """
+    pid = _run(f"systemctl show --value --property MainPID {AGENT}").stdout.strip()
+    # This is empty for a stopped service, and for a moment during a reload.
+    program = read_stripped(Path(f"/proc/{pid or 0}/cmdline")).partition("\0")[0]
+    return bool(program) and not (Path(program).parent == environment / "bin" and Path(program).exists())
 
 
 def start_server(config: Config, name: str) -> None:

@@ -3,7 +3,9 @@
 The machines have no systemd, so services are started by hand. See also tests/packaging/test_setup.py.
 """
 
+import re
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -51,6 +53,18 @@ def assert_refused(node: Shell, line: str, told: str) -> None:
     assert node.run(SHOW_FILES).said == before
 
 
+def start_server(node: Shell, port: int = 6379, options: str = "") -> str:
+    """Start an external Redis server, and return its URL."""
+    node.run(f"redis-server --port {port} --protected-mode no --save '' {options} > /run/redis.log 2>&1 &")
+    until(lambda: node.run(f"redis-cli -p {port} ping").code == 0, "the server is up")
+    return f"redis://{ADDRESS}:{port}"
+
+
+def read_configuration(node: Shell) -> dict:
+    """Parse the node's configuration file."""
+    return tomllib.loads(node.run(f"cat {CONFIG_FILE}").said)
+
+
 def test_first_setup_rejects_invalid_input_and_missing_prerequisites(nodes: list[Shell]) -> None:
     """This covers wrong users, counts, addresses, arguments and tokens, a used port, and missing programs."""
     node = nodes[0]
@@ -59,6 +73,7 @@ def test_first_setup_rejects_invalid_input_and_missing_prerequisites(nodes: list
         "leader setup": "begin with `leader setup ADDRESS…` on one machine",
         f"leader setup --join {ADDRESS}": "paste the token at its prompt or pipe it in",
         f"leader setup {ADDRESS}:7380": f"leave out the port and write {ADDRESS}:",
+        f"leader setup {ADDRESS}:6379": f"write its URL: redis://{ADDRESS}:6379,",
         f"leader setup {ADDRESS},{UNUSED_ADDRESS}": "list 1, 3 or 5; with two machines",
         f"leader setup --cluster 'a b' {ADDRESS}": "--cluster must be 1 to 64 letters",
         "leader setup --join --cluster staging": "--cluster names a new cluster",
@@ -98,6 +113,7 @@ def test_configured_node_rejects_other_cluster_and_unusable_tokens(nodes: list[S
     assert second.run(f"echo {token} | leader setup --join").code == 0
     assert_refused(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
     assert_refused(second, f"leader setup {UNUSED_ADDRESS}", "and another node has joined: to change them")
+    assert_refused(second, f"leader setup redis://{ADDRESS} < /dev/null", "and another node has joined")
 
     assert second.run(f"rm /etc/leader/password; echo {token} | leader setup --join").code == 0
     second.run("cp /etc/leader/* /run")
@@ -127,8 +143,7 @@ def test_one_external_server_gets_a_longer_lease_only_for_a_new_cluster(nodes: l
     """The lease in an existing file or on the server is kept, since a node with another could not lead."""
     first, second = nodes
     setup = f"leader setup redis://{ADDRESS}:6379 < /dev/null"
-    first.run(f"redis-server --bind {ADDRESS} --protected-mode no --save '' > /run/redis.log 2>&1 &")
-    until(lambda: "PONG" in first.run(f"redis-cli -h {ADDRESS} ping").said, "the server is up")
+    start_server(first)
     said, code = first.run(setup)
     assert ("a run can start twice if a failover splits the network" in said, code) == (True, 0), said
     assert 'lease = "10s"' in first.run(f"cat {CONFIG_FILE}").said
@@ -204,3 +219,69 @@ def test_repeated_setup_after_an_upgrade_does_not_turn_logging_on(nodes: list[Sh
     token = first.run("leader setup --token").said.strip()
     assert second.run(f"echo {token} | leader setup --join").code == 0
     assert not any(map(logs_output, nodes))
+
+
+def test_joining_node_drops_only_a_listen_address_of_another_machine(nodes: list[Shell]) -> None:
+    """The section's other keys travel with the token."""
+    first, second = nodes
+    first.run(f"leader setup {start_server(first)} < /dev/null; cp {CONFIG_FILE} /run")
+    foreign = (UNUSED_ADDRESS, "[fd00::9]", "nobody.invalid")
+    for host in (*foreign, "0.0.0.0", "[::]", "127.0.0.1", "localhost", ADDRESS):  # noqa: S104
+        section = f'[api]\nlisten = "{host}:8009"\nsocket_mode = "0660"'
+        first.run(f"(cat /run/leader.toml; echo '{section}') > {CONFIG_FILE}")
+        token = first.run("leader setup --token").said.strip()
+        said, code = second.run(f"rm -f /etc/leader/*; echo {token} | leader setup --join")
+        assert (code, "leader config set api.listen" in said) == (0, host in foreign), said
+        kept = {} if host in foreign else {"listen": f"{host}:8009"}
+        assert read_configuration(second)["api"] == {"socket_mode": "0660", **kept}
+
+
+@pytest.mark.parametrize("password", ["", "sesame"])
+def test_suggested_url_replaces_the_unused_servers_of_setup(nodes: list[Shell], password: str) -> None:
+    """Other settings stay, but neither the old secrets nor the storing of output."""
+    node = nodes[0]
+    (command,) = re.findall("leader setup redis://.*", node.run(f"leader setup {UNUSED_ADDRESS}").said)
+    command = f"echo {password} | {command}"
+    node.run(f"leader config set jobs.users --add nobody; ip address add {UNUSED_ADDRESS}/32 dev lo")
+    assert_refused(node, command, "refuses connections")
+    start_server(node, options=f"--requirepass '{password}'")
+    said, code = node.run(command)
+    assert code == 0, said
+    assert read_configuration(node)["jobs"] == {"users": ["nobody"]}
+    assert node.run("ls /etc/leader").said.split() == ["leader.toml", *["password"] * bool(password)]
+    assert node.run("leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s").code == 0
+
+
+def test_password_error_advises_repeating_setup(nodes: list[Shell]) -> None:
+    """There is no configuration file to correct yet."""
+    node = nodes[0]
+    protected, unprotected = start_server(node, 6379, "--requirepass sesame"), start_server(node, 6380)
+    assert_refused(
+        node, f"echo wrong | leader setup {protected}", "repeat this command with the right password"
+    )
+    assert_refused(node, f"echo | leader setup {protected}", "repeat this command, and type it")
+    assert_refused(node, f"echo sesame | leader setup {unprotected}", "leave the password empty")
+
+
+def test_node_that_has_led_is_told_to_start_over_with_a_new_name(nodes: list[Shell]) -> None:
+    """The server of its trial still stores the old list."""
+    node = nodes[0]
+    urls = [start_server(node, port) for port in (6379, 6380, 6381)]
+    lead = "leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s && kill $! && wait $!"
+    assert node.run(f"leader setup {urls[0]} < /dev/null; {lead}").code == 0
+    setup = f"leader setup {' '.join(urls)} < /dev/null"
+    assert_refused(node, setup, "a new name after --cluster")
+    node.run("mv /etc/leader/* /run")
+    assert_refused(node, setup, "a new name after --cluster")
+    assert node.run(f"{setup} --cluster second; {lead}").code == 0
+
+
+def test_doctor_reports_a_missing_file_only_if_the_agent_needs_it(nodes: list[Shell]) -> None:
+    """One agent has its own variables. The other's file was deleted, so it could not start again."""
+    first, second = nodes
+    url, start = start_server(first), "leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s"
+    assert first.run(f"LEADER_CLUSTER=own LEADER_QUORUM={url} {start}").code == 0
+    assert second.run(f"leader setup {url} < /dev/null; {start} && rm {CONFIG_FILE}").code == 0
+    for node, expected in ((first, "skipped"), (second, "broken")):
+        said, code = node.run("leader doctor")
+        assert (re.findall(r"configuration-(\w+)", said), code == 78) == ([expected], node is second), said

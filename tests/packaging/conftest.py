@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.built import package_to_test
+from tests.e2e.installed import build_once
+from tests.packaging.built import download_locked_wheels, package_to_test
 from tests.packaging.installed import installed
 from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
@@ -23,6 +24,12 @@ def deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def rpm(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the RPM package."""
     return package_to_test("rpm", tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a directory with the wheels that an installation from the source needs."""
+    return build_once(tmp_path_factory, "wheels", download_locked_wheels)
 
 
 @pytest.fixture(scope="session")

@@ -1,58 +1,183 @@
-"""The manual's installation with pip, as typed."""
+"""The manual's installations with pip, pipx and uv, as typed, from the first start to the removal."""
 
-import shutil
+import json
+import re
+import sys
 from collections.abc import Iterator
+from shutil import copy
 
 import pytest
 
-from tests.packaging.bare import readme_script
-from tests.packaging.built import download_locked_wheels
-from tests.packaging.installed import start_servers, wait_until_leader
+from leader import __version__
+from tests.e2e.installed import run
+from tests.e2e.released import extract_release
+from tests.packaging.installed import INSTALLER, lead, start_servers, term, wait_until_leader
 from tests.packaging.late_run import assert_missed_run_starts_late
 from tests.packaging.machine import SHARED, Machine, machine
-from tests.support.node import PROJECT
-from tests.support.pages import blocks
+from tests.packaging.source import (
+    CREATE_ENVIRONMENT,
+    INSTALL,
+    INSTALL_SERVICE,
+    INSTALL_WITH_PIPX,
+    INSTALL_WITH_UV,
+    LIST_FILES,
+    SOURCE,
+    UPGRADE,
+    provide_source,
+    run_in_source,
+    start_listed_servers,
+)
+from tests.support.pages import blocks, blocks_of
 from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "redis-server", "cron"),
+    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "redis-server", "cron", "git"),
     pytest.mark.timeout(900),
 ]
+(REMOVE,) = blocks("sh", "Removing")
+INSTALL_ALONE = f"{CREATE_ENVIRONMENT}\n{INSTALL_SERVICE}"
+COMMIT = "git init -q; git add .; git -c user.name=test -c user.email=test@localhost commit -qm test"
 
 
 @pytest.fixture
-def node() -> Iterator[Machine]:
-    """A machine after the manual's commands, run with a strict umask."""
-    (recipe,) = blocks("sh", "With pip")
+def node(wheels) -> Iterator[Machine]:
+    """Boot a machine with the source."""
     with machine() as booted:
-        ignored = shutil.ignore_patterns(".*", "build", "dist", "__pycache__")
-        shutil.copytree(PROJECT, booted.shared / "source", ignore=ignored)
-        download_locked_wheels(booted.shared / "wheels")
-        offline = f"export PIP_NO_INDEX=1 PIP_FIND_LINKS={SHARED}/wheels"
-        booted.do(readme_script(f"cd source; umask 077; {offline}\n{recipe}"), within_s=400)
+        provide_source(booted, wheels)
         yield booted
 
 
-def test_setup_starts_the_units_and_names_a_guard_that_exists(node: Machine) -> None:
-    """The guard is also found outside the PATH, where pipx and uv put it."""
-    output = node.do("ip address add 10.0.0.11/32 dev lo; leader setup 10.0.0.11")
-    assert "SHELL=/usr/bin/leader-once" in output
+def assert_all_units_work(node: Machine) -> None:
+    """Assert that the node leads, scans a crontab that its agent cannot read, and starts a bound unit."""
+    node.do("echo '0 3 29 2 * leader once private -- true' | crontab -")
+    node.do("systemctl enable --now cron leader-contend@default")
     wait_until_leader(node)
-    node.do("systemctl start leader-contend@default")
     until(lambda: node.shown("leader-held@default", "ActiveState") == "active", "the bound unit starts")
-    assert node.do("systemctl is-enabled leader leader-redis").split() == ["enabled"] * 2
+    until(lambda: "private" in node.run("leader jobs").output, "the crontab is scanned", 90, poll_s=1)
 
-    assert "SHELL=/opt/leader/bin/leader-once" in node.do("rm /usr/bin/leader-once; leader setup")
-    without_path = (
-        "mv /run/systemd/system /run/systemd/away; rm /usr/bin/leader; /opt/leader/bin/leader setup"
+
+def wait_for_version(node: Machine, version: str) -> None:
+    """Wait until the agent runs this version, and leads."""
+    until(lambda: f'"version": "{version}' in node.run("leader status --json").output, f"{version} runs")
+    wait_until_leader(node)
+
+
+def doctor_codes(node: Machine, command: str = "leader doctor", user: str = "root") -> set[str]:
+    """Return the codes of the doctor's findings."""
+    return {finding["code"] for finding in json.loads(node.run(f"{command} --json", user).output)["findings"]}
+
+
+def test_node_of_three_commands_survives_a_reboot_and_an_upgrade_and_is_removed_entirely(node):
+    """Root has a strict umask. The upgrade changes a unit, and does not restart the agent."""
+    start_listed_servers(node, INSTALL)
+    node.do("systemctl enable --now cron")
+    snapshot = (
+        f"{LIST_FILES}; find /run -name '*leader*' ! -path '/run/systemd/*'; cat /etc/passwd /etc/group"
     )
-    node.do("systemctl stop leader-contend@default leader leader-redis")
-    assert "SHELL=/opt/leader/bin/leader-once" in node.do(without_path)
+    before = set(node.do(snapshot).splitlines())
+    assert "SHELL=/usr/bin/leader-once" in run_in_source(node, f"umask 077\n{INSTALL}")
+    wait_until_leader(node)
+    node.reboot()
+    assert_all_units_work(node)
+
+    pid = node.shown("leader", "MainPID")
+    node.do(f"sed -i s/{__version__}/99.0.0/ {SOURCE}/leader/__init__.py")
+    node.do(f"sed -i s/CPUWeight=1000/CPUWeight=999/ {SOURCE}/packaging/systemd/leader.service")
+    run_in_source(node, f"umask 077\n{UPGRADE}")
+    wait_for_version(node, "99.0.0")
+    assert (node.shown("leader", "MainPID"), node.shown("leader", "CPUWeight")) == (pid, "999")
+
+    run_in_source(node, REMOVE)
+    assert set(node.do(snapshot).splitlines()) ^ before == set()
+    assert node.do("systemctl list-units --all --no-legend --type=service,socket 'leader*'") == ""
+    assert not node.succeeds("pgrep -x leader")
 
 
 def test_missed_run_is_detected_and_starts_late(node: Machine) -> None:
     """It is in a user's crontab, which only the scanner's unit can read."""
+    run_in_source(node, INSTALL_ALONE)
     start_servers(node)
     assert_missed_run_starts_late(node)
     assert node.succeeds("leader status --safeguards | grep -E '^missed-run-detection +on'")
+
+
+@pytest.mark.parametrize("block", [INSTALL_WITH_PIPX, INSTALL_WITH_UV], ids=["pipx", "uv"])
+def test_environment_of_another_installer_runs_all_units(node, block, request):
+    """The node has its own Redis server, whose unit has the strictest sandbox."""
+    tool = request.node.callspec.id
+    run([sys.executable, "-m", "pip", "download", "--quiet", f"--dest={node.shared}/wheels", "pip", tool])
+    run_in_source(node, f"python3 -m venv /srv/tool; /srv/tool/bin/pip install {tool}")
+    run_in_source(node, f"ln -sf /srv/tool/bin/{tool} /usr/bin/\n{block}")
+    node.do("ip address add 10.0.0.11/32 dev lo; leader setup 10.0.0.11")
+    assert_all_units_work(node)
+
+
+def test_agent_restarts_from_a_new_environment_unless_its_configuration_is_invalid(node):
+    """The first environment is from a wheel, and the second from a git URL."""
+    from_wheel = "wheel --no-deps -w /run .; /opt/leader/bin/pip install /run/leader-*.whl"
+    run_in_source(node, INSTALL_ALONE.replace("install .", from_wheel))
+    start_servers(node)
+    lead(node)
+    pid = node.do("systemctl start leader-contend@default; systemctl show --value -p MainPID leader")
+    from_git = CREATE_ENVIRONMENT.replace("install .", f"install git+file://{SOURCE}")
+    run_in_source(node, f"{COMMIT}\n{from_git}".replace("/opt/leader", "/opt/new"))
+    install = INSTALL_SERVICE.replace("/opt/leader", "/opt/new")
+    assert "typo" in node.run(f"echo typo = 1 >> /etc/leader/leader.toml; {install}").stderr
+    assert node.shown("leader", "MainPID") == pid
+    assert "was restarted" in node.do(f"sed -i /typo/d /etc/leader/leader.toml; {install}")
+    node.do("rm -r /opt/leader")
+    assert not node.succeeds("pgrep -f '/opt/leade[r]'")
+    assert_all_units_work(node)
+    assert "was restarted" not in node.do(install)
+
+
+@pytest.mark.parametrize("commit", ["e3180216", "1c90e960"])
+def test_installation_by_a_released_manual_is_taken_over_with_its_term(node, commit):
+    """Every file has changed since, and the scanner's unit has the manual's edit for SELinux."""
+    (node.shared / "old").mkdir()
+    page = extract_release(node.shared / "old", commit) / "leader/manual/guide/install.md"
+    (recipe,) = (block.text for block in blocks_of(page) if block.section == "With pip")
+    run_in_source(node, f"cd ../old/source\n{recipe}")
+    if commit == "e3180216":
+        node.do("sed -i '\\,/etc/shadow,d' /etc/systemd/system/leader-scan@.service")
+    start_servers(node)
+    lead(node)
+    old_term = term(node)
+    node.do(f"echo '# newer' | tee -a {SOURCE}/packaging/systemd/leader* {SOURCE}/packaging/cron/*")
+    assert "Kept" not in run_in_source(node, UPGRADE)
+    wait_for_version(node, __version__)
+    assert term(node) == old_term
+    assert_all_units_work(node)
+
+
+@pytest.mark.parametrize("kind", ["deb", pytest.param("rpm", marks=pytest.mark.needs("rpmbuild"))])
+def test_package_and_doctor_print_a_command_that_changes_over(node, kind, request):
+    """The package installs without a prompt. An administrator's own copy of a unit gets no warning."""
+    run_in_source(node, f"ip address add 10.0.0.11/32 dev lo; {INSTALL_ALONE} 10.0.0.11")
+    node.do("systemctl enable --now leader-contend@default")
+    assert "host-unit-overridden" not in doctor_codes(node)
+    copy(request.getfixturevalue(kind), node.shared / f"leader.{kind}")
+    output = node.do(f"{INSTALLER[f'.{kind}']} {SHARED}/leader.{kind} 2>&1", within_s=300)
+    (command,) = re.findall("to change over, run: (.*)", output)
+    assert command in node.run("leader doctor").output
+    node.do(f"{command} && rm -r /opt/leader")
+    assert node.do("find /etc/systemd/system -name 'leader*' '(' -type f -o -xtype l ')'") == ""
+    node.reboot()
+    assert_all_units_work(node)
+    node.do("cp /lib/systemd/system/leader.service /etc/systemd/system/")
+    assert "host-unit-overridden" not in doctor_codes(node)
+
+
+def test_user_without_root_runs_a_guarded_job_and_the_doctor_checks_their_crontab(node):
+    """The doctor's shell lacks the variables that configure the agent."""
+    install, guard = blocks("sh", "Without root")
+    start_listed_servers(node, install)
+    node.do("useradd -m app; systemctl start cron")
+    run_in_source(node, install + guard, "app")
+    until(lambda: node.succeeds("test -s /home/app/.leader/runs"), "cron starts the job", 200, poll_s=1)
+    doctor = f"{re.search('export .*', install)[0]}; leader doctor"
+    codes = {code for code in doctor_codes(node, doctor, "app") if code.startswith(("crontab", "config"))}
+    assert codes == {"configuration-skipped", "crontab-inventory-incomplete"}
+    node.do("crontab -l | grep -v LEADER_SOCKET | crontab -", "app")
+    assert "crontab-socket" in doctor_codes(node, doctor, "app")

@@ -8,7 +8,7 @@ import pytest
 from leader.base.snapshot import REJECTED_REASON, LeadershipHistoryView
 from leader.cli.doctor import format_report
 from leader.cli.main import main
-from leader.cli.setup import print_next_steps
+from leader.cli.setup.report import print_next_steps
 from leader.config.load import load
 from leader.doctor import needs_attention
 from leader.doctor.safeguards import check_safeguards, check_without_agent

@@ -11,23 +11,25 @@ from typing import Annotated
 import typer
 
 from leader.base.paths import agent_state_directory
-from leader.base.plurals import format_server_share
 from leader.base.sanitize import NAME_RULE, is_valid_name
+from leader.cli.config import as_service_user
+from leader.cli.setup.report import (
+    print_first_steps,
+    print_listen_advice,
+    print_next_steps,
+    print_supervisor_steps,
+    report_servers,
+)
 from leader.config.model import Config
-from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
-from leader.cron.host import local_host
 from leader.election.configuration import compatibility_key
 from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
-from leader.problems.configured_safeguards import check_configured_safeguards
-from leader.redis_client.problems import RedisProblem
 from leader.setup import files, services
 from leader.setup.cluster import create_cluster, generate_new_secrets, load_local_config, shared_files
-from leader.setup.firewall import firewall_advice
+from leader.setup.installation.installer import InstallationPlan, install_service, plan_installation
 from leader.setup.join import join_cluster
 from leader.setup.prompt import read_password, read_token
-from leader.setup.redis_server import find_local_server, runs_servers
-from leader.setup.servers import UNREACHABLE_ERRORS, check_local_server, query_servers
+from leader.setup.redis_server import find_local_server
 from leader.setup.tokens import encode_token, find_token
 
 AddressArguments = Annotated[
@@ -52,9 +54,15 @@ RotateOption = Annotated[
     bool,
     typer.Option("--rotate-secrets", help="Replace the password and TLS key; with --join, by the token's."),
 ]
+InstallOption = Annotated[
+    bool,
+    typer.Option(
+        "--install-service", help="After pip: install or refresh the user, commands, units and launcher."
+    ),
+]
 
 
-def setup(
+def setup(  # noqa: PLR0913 - one parameter for each option
     addresses: AddressArguments = None,
     *,
     cluster: ClusterOption = None,
@@ -62,6 +70,7 @@ def setup(
     join: JoinOption = False,
     observer: ObserverOption = False,
     rotate: RotateOption = False,
+    install: InstallOption = False,
 ) -> None:
     """Add this machine to a cluster, and start a Redis server on it if the cluster needs one here.
 
@@ -75,9 +84,12 @@ def setup(
     addresses = " ".join(addresses or ()).replace(",", " ").split()
     check_usage(addresses, token=token, join=join, observer=observer, rotate=rotate)
     check_cluster_name(cluster, addresses)
+    if install and (token or rotate):
+        raise UsageError("give --install-service alone, with addresses, or with --join")
     if token:
         print(encode_token(shared_files()))
         return
+    plan = plan_installation() if install else None
     before = files.read_existing()
     previous = None
     with suppress(ConfigurationError):  # a new machine, or a missing file that the token may supply
@@ -85,19 +97,42 @@ def setup(
     if addresses:
         create_cluster(addresses, cluster, read_password, has_had_leader)
     elif join:
-        join_cluster(read_token(), observer=observer, rotate=rotate)
+        print_listen_advice(join_cluster(read_token(), observer=observer, rotate=rotate))
     elif rotate:
         generate_new_secrets()
-    activate(previous, before, join=join, rotate=rotate)
+    is_restarted = plan is not None and install_and_report(plan)
+    if plan and files.CONFIGURATION not in files.read_existing():
+        print_first_steps()
+        return
+    activate(previous, before, join=join, rotate=rotate, is_restarted=is_restarted)
     if addresses:
-        print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")
+        command = "leader setup --install-service --join" if plan else "leader setup --join"
+        print(f"To join from other machines: `leader setup --token` here, `{command}` there.")
 
 
-def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, rotate: bool) -> None:
+def install_and_report(plan: InstallationPlan) -> bool:
+    """Install the service. Return whether the agent had to restart, to leave another environment."""
+    install_service(plan)
+    print(f"The service is installed, and runs from {plan.environment}.")
+    for path in plan.kept:
+        print(f"Kept {path}, which was changed or written by hand. To replace it, delete it and repeat this.")
+    if not services.agent_runs_outside(plan.environment):
+        return False
+    files.grant_service_access()
+    with as_service_user(None):
+        load_local_config()  # with an invalid file, the agent would stop and not start again
+    services.systemctl(f"try-restart leader-contend@* {services.AGENT}")
+    print("The agent was restarted, because it ran from another environment.")
+    return True
+
+
+def activate(
+    previous: Config | None, before: files.SetupFiles, *, join: bool, rotate: bool, is_restarted: bool
+) -> None:
     """Start or reload the services after `leader setup` has written its files, and print the next steps.
 
     `previous` is the old configuration, and `before` holds the old file contents. `join` and `rotate` say
-    whether `--join` and `--rotate-secrets` were given.
+    whether `--join` and `--rotate-secrets` were given. An agent that `is_restarted` needs no reload.
     """
     config = load_local_config()
     has_new_secrets = previous is not None and (
@@ -113,7 +148,7 @@ def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, r
     if services.has_systemd_units():
         # Agents reread the secrets for each new connection. A reload would drop those that still work.
         reload = not rotate or files.read_existing()[files.CONFIGURATION] != before.get(files.CONFIGURATION)
-        start_services(config, previous, reload=reload, has_new_secrets=has_new_secrets)
+        start_services(config, previous, reload=reload and not is_restarted, has_new_secrets=has_new_secrets)
     else:
         print_supervisor_steps(config, is_member=previous is not None, has_new_secrets=has_new_secrets)
     if join and not previous:
@@ -121,7 +156,7 @@ def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, r
     if has_new_secrets and not join:
         print("The secrets are new, so earlier join tokens are outdated.")
     if not rotate:
-        print_next_steps(config)
+        print_next_steps(config, has_joined=join)
     elif not join:
         print(
             "For each other node: leader setup --token | ssh HOST sudo leader setup --join --rotate-secrets"
@@ -172,67 +207,3 @@ def start_services(config: Config, previous: Config | None, *, reload: bool, has
         )
     services.start_agent(reload=reload)
     report_servers(config, has_new_secrets=has_new_secrets)
-
-
-def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: bool) -> None:
-    """Print the commands for running the services by hand on a machine without the systemd units."""
-    if not has_new_secrets:  # otherwise the old server still has the port
-        check_local_server(config)
-    commands = "`leader redis` and `leader agent`" if find_local_server(config) else "`leader agent`"
-    print(f"No systemd service is available: let your supervisor run {commands}.")
-    if has_new_secrets:
-        print("Restart any that are running.")
-    elif is_member:
-        print("If the agent is running, send it SIGHUP.")
-
-
-def report_servers(config: Config, *, has_new_secrets: bool) -> None:
-    """Print how many Redis servers respond to this node.
-
-    After a password or certificate change (`has_new_secrets`), rejections are expected and are not errors.
-
-    Raises:
-        Refused: every reachable server rejects this node, although the secrets have not changed.
-    """
-    found = query_servers(config)
-    problems = {name: result for name, result in found.items() if isinstance(result, RedisProblem)}
-    pending = [
-        name for name, problem in problems.items() if has_new_secrets or problem.kind in UNREACHABLE_ERRORS
-    ]
-    rejections = [problem for name, problem in problems.items() if name not in pending]
-    if rejections and len(problems) == len(found):
-        raise Refused(f"no Redis server accepts this node: {rejections[0]}")
-    print(f"{format_server_share(len(found) - len(problems), len(found), 'answer')}.")
-    for problem in rejections:
-        print(f"One does not vote: {problem}")
-    if pending:
-        print(f"Not yet: {', '.join(name.removesuffix('/0') for name in pending)}.")
-
-
-def print_next_steps(config: Config) -> None:
-    """Print the remaining manual steps: firewall, crontab, alerts and cron."""
-    if own := find_local_server(config):
-        print(firewall_advice(server.host for server in config.quorum.all_instances if server != own[0]))
-    elif runs_servers(config):
-        print(
-            "No listed address is this machine's, so it runs no Redis server. If one is routed here anyway "
-            "(NAT), run: systemctl enable --now leader-redis"
-        )
-    if len(config.quorum.all_instances) == 1:
-        risk = "" if runs_servers(config) else ", and a run can start twice if a failover splits the network"
-        print(f"With only one Redis server, no job starts while it is down{risk}.")
-    # Observers send alerts too: one may be the only node left to report a lost majority.
-    if not config.jobs.on_trouble:
-        print("This node sends no alerts until you run: leader config set jobs.on_trouble 'COMMAND'")
-    for safeguard in check_configured_safeguards(config):
-        print(f"Warning: {safeguard.describe_with_remedy()}")
-    if config.node.observer:
-        print("This node is an observer: it never leads, and needs no crontab.")
-        return
-    guard = local_host().once_shell
-    print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
-    if CronDaemonMonitor().is_running() is False and not has_unknown_scheduler():
-        print(
-            "Warning: no cron is running, so no crontab runs here. Install cron (apt) or cronie (dnf), "
-            "and start it: systemctl enable --now cron (or crond, or cronie)"
-        )

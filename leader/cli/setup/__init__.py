@@ -1,0 +1,1 @@
+"""`leader setup`: `command.py` puts the steps in order, and `report.py` says what remains to do."""

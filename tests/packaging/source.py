@@ -1,0 +1,45 @@
+"""Give a machine what an installation with pip starts from: the source, a package index and Redis servers."""
+
+import re
+import shutil
+from pathlib import Path
+
+from tests.packaging.machine import SHARED, Machine
+from tests.support.node import PROJECT
+from tests.support.pages import blocks
+from tests.support.polling import until
+
+INSTALL, INSTALL_WITH_PIPX, INSTALL_WITH_UV, UPGRADE = blocks("sh", "With pip")
+CREATE_ENVIRONMENT = "\n".join(INSTALL.splitlines()[:2])
+INSTALL_SERVICE = "/opt/leader/bin/leader setup --install-service"
+SOURCE = f"{SHARED}/source"
+LIST_FILES = "find /etc /opt /usr/bin /usr/local/bin /var/lib ! -path '/var/lib/systemd*' ! -name '*.pyc'"
+"""Lists the places to which an installation writes."""
+
+
+def provide_source(node: Machine, wheels: Path) -> None:
+    """Copy the working tree to `SOURCE`, and let pip and uv use `wheels` as their index."""
+    ignored = shutil.ignore_patterns(".*", "build", "dist", "tests", "__pycache__")
+    shutil.copytree(PROJECT, node.shared / "source", ignore=ignored)
+    shutil.copytree(wheels, node.shared / "wheels")
+    node.do("rm -rf /etc/xdg/pip /root/.config/pip /root/.config/uv /root/.pip")  # the host's settings
+    node.write("/etc/pip.conf", f"[global]\nno-index = true\nfind-links = {SHARED}/wheels\n")
+    node.write("/etc/uv/uv.toml", f'offline = true\nno-index = true\nfind-links = ["{SHARED}/wheels"]\n')
+
+
+def run_in_source(node: Machine, block: str, user: str = "root") -> str:
+    """Run a block of the manual in the source, stopping at the first error, and return its output."""
+    return node.do(f"set -e; cd {SOURCE}\n{block}", user, within_s=400)
+
+
+def start_listed_servers(node: Machine, command: str) -> None:
+    """Run a Redis server at each URL of a command, also after a reboot. The machine gets their addresses."""
+    node.write(
+        "/etc/systemd/system/existing@.service",
+        "[Service]\n"
+        "ExecStart=@/usr/bin/redis-check-rdb redis-server --bind %i --protected-mode no --save ''\n"
+        "[Install]\nWantedBy=multi-user.target\n",
+    )
+    for address in re.findall(r"redis://([\d.]+)", command):
+        node.do(f"ip address replace {address}/32 dev lo; systemctl enable --now existing@{address}")
+        until(lambda address=address: f"{address}:6379" in node.do("ss -ltn"), "the server listens")
