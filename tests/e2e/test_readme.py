@@ -80,8 +80,8 @@ def test_every_documented_make_target_exists(target: str) -> None:
 
 
 def test_readme_starts_with_both_crontab_guards() -> None:
-    """The README's first screen shows both guards, beginning with the one that reports failures."""
-    shell, plain = re.findall(r"```crontab\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)[:2]
+    """`is-leader` comes first, and `leader-once` is the next step."""
+    plain, shell = re.findall(r"```crontab\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)[:2]
     assert "leader is-leader && " in plain
     assert shell.startswith("SHELL=/usr/bin/leader-once\n")
 

@@ -15,16 +15,21 @@ from tests.packaging.bare import ADDRESSES, PACKAGE, readme_script
 from tests.packaging.debian13 import PYTHON_VERSION, debian13_machines
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_five_minutes import (
-    EXAMPLE_SERVER,
-    LOCAL_SERVER,
-    RECEIVER,
     RUN_TIMEOUT_S,
-    SECTION,
+    assert_check_passes,
     pasted,
 )
 from tests.packaging.test_setup import leader_of
-from tests.support.pages import blocks
 from tests.support.polling import until
+from tests.support.quick_start import (
+    GUARD,
+    INSTALL_PACKAGE,
+    JOIN,
+    LOCAL_ALERTS,
+    PERMIT,
+    PRINT_TOKEN,
+    SET_UP,
+)
 
 pytestmark = [
     pytest.mark.slow,
@@ -81,7 +86,7 @@ def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
 
         until(lambda: started_runs(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=POLL_S)
         assert_runs_are_unique_and_recorded(nodes)
-        assert_quick_start_check_passes(nodes[-1])
+        assert_check_passes(nodes)
         for node in nodes:
             inventory = wait_for_scan_of(node, "/etc/cron.d/report")
             assert inventory["complete"]
@@ -144,21 +149,18 @@ def install_extra_packages(node: Machine, variant: Variant) -> None:
 
 def follow_quick_start(nodes: list[Machine]) -> None:
     """Run the README's steps up to the final check, with alerts going to a local receiver."""
-    install, set_up, join, guard, permit, configure_alerts, _ = blocks("sh", SECTION)
-    assert EXAMPLE_SERVER in configure_alerts
     for node in nodes:
-        node.do(readme_script(install), within_s=INSTALL_TIMEOUT_S)
-    token = nodes[0].do(readme_script(set_up)).splitlines()[-1]
+        node.do(readme_script(INSTALL_PACKAGE), within_s=INSTALL_TIMEOUT_S)
+    token = nodes[0].do(readme_script(SET_UP + PRINT_TOKEN)).splitlines()[-1]
     for count, node in enumerate(nodes[1:], start=2):
-        assert f"{count} of 3 Redis servers" in pasted(node, join, token)
+        assert f"{count} of 3 Redis servers" in pasted(node, JOIN, token)
     for node in nodes:
         # The file shows each start, independently of the agents' records.
-        node.do(readme_script(guard.replace(" date\n", " date >> /var/tmp/report\n")))
+        node.do(readme_script(GUARD.replace(" date\n", " date >> /var/tmp/report\n")))
     for node in nodes:
         # These machines' apt skips recommended packages.
         node.do("apt-get install apprise", within_s=INSTALL_TIMEOUT_S)
-        settings = permit + configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)
-        node.do(readme_script(settings), within_s=INSTALL_TIMEOUT_S)
+        node.do(readme_script(PERMIT + LOCAL_ALERTS), within_s=INSTALL_TIMEOUT_S)
 
 
 def assert_running_programs(node: Machine, variant: Variant) -> None:
@@ -179,16 +181,6 @@ def assert_running_programs(node: Machine, variant: Variant) -> None:
         return [each["server"].startswith(variant.server_version) for each in instances] == [True] * 3
 
     until(sees_three_servers, f"three servers report {variant.server_version}", poll_s=POLL_S)
-
-
-def assert_quick_start_check_passes(node: Machine) -> None:
-    """Assert that the README's last step lists the job, and that apprise delivers the test alert."""
-    *_, check = blocks("sh", SECTION)
-    node.write("/run/receiver.py", RECEIVER)
-    node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
-    node.wait_for_log("receiver", "listening")
-    assert "report" in node.do(readme_script(check))
-    node.wait_for("receiver", lambda: "test" in node.log("receiver").lower(), "the alert arrives")
 
 
 def assert_failover_saves_next_run(nodes: list[Machine], variant: Variant) -> None:

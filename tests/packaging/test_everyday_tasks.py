@@ -10,9 +10,10 @@ import pytest
 from tests.packaging.bare import readme_script
 from tests.packaging.installed import lead, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.test_five_minutes import EXAMPLE_SERVER, LOCAL_SERVER, RECEIVER
+from tests.packaging.test_five_minutes import RECEIVER
 from tests.support.pages import GUIDE, blocks
 from tests.support.polling import until
+from tests.support.quick_start import EXAMPLE_SERVER, LOCAL_SERVER
 
 pytestmark = [
     pytest.mark.slow,

@@ -7,9 +7,23 @@ import pytest
 
 from tests.packaging.bare import ADDRESSES, bare_machines, readme_script
 from tests.packaging.machine import Machine
+from tests.packaging.source import provide_source, run_in_source, start_listed_servers
 from tests.packaging.ssh_cluster import enable_ssh
 from tests.support.pages import blocks
 from tests.support.polling import until
+from tests.support.quick_start import (
+    CHECK,
+    GUARD,
+    INSTALL_PACKAGE,
+    INSTALL_WITH_PIP,
+    JOIN,
+    LOCAL_ALERTS,
+    LOCAL_SERVER,
+    PERMIT,
+    PRINT_TOKEN,
+    SET_UP,
+    SET_UP_WITH_URLS,
+)
 
 pytestmark = [
     pytest.mark.slow,
@@ -17,6 +31,7 @@ pytestmark = [
         "root",
         "apprise",
         "cron",
+        "curl",
         "ip",
         "nsenter",
         "openssl",
@@ -28,12 +43,10 @@ pytestmark = [
         "systemctl",
         "unshare",
     ),
-    pytest.mark.timeout(600),
+    pytest.mark.timeout(900),
 ]
-SECTION = "Quick start"
 RUN_TIMEOUT_S = 150
 """Cron may need one minute to load the file and another to start its job."""
-EXAMPLE_SERVER, LOCAL_SERVER = "ntfys://ntfy.example.org/", "ntfy://127.0.0.1:8099/"
 RECEIVER = """
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -84,9 +97,9 @@ def assert_remote_change_needs_sudo(local: Machine, remote: Machine) -> None:
 
 def assert_daily_commands_work(nodes: list[Machine]) -> None:
     """Assert that the README's "Daily use" starts, lists, shows and disables the quick start's job."""
-    until(lambda: any(node.succeeds("leader job run report") for node in nodes), "the leader runs the job")
     (block,) = blocks("sh", "Daily use")
-    jobs, runs, logs, disable, _doctor, _top = block.splitlines()
+    jobs, runs, logs, disable, run, _doctor = block.splitlines()
+    until(lambda: any(node.succeeds(run) for node in nodes), "the leader runs the job")
     node = nodes[-1]
     assert "done" in node.do(runs)
     assert re.search(r"\d\d:\d\d:\d\d UTC", node.do(logs))
@@ -94,32 +107,51 @@ def assert_daily_commands_work(nodes: list[Machine]) -> None:
     assert "disabled" in node.do(jobs)
 
 
-def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> None:
+def assert_check_passes(nodes: list[Machine]) -> None:
+    """Assert what the comments of the README's last step say, and that the test alert arrives."""
+    is_leader, probe, test_alert, top = CHECK.splitlines()
+    until(lambda: sorted(node.run(is_leader).code for node in nodes) == [0, 1, 1], "exactly one node leads")
+    node = nodes[-1]
+    assert node.do(probe) == "ready"
+    node.write("/run/receiver.py", RECEIVER)
+    node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
+    node.wait_for_log("receiver", "listening")
+    node.do(test_alert)
+    node.wait_for("receiver", lambda: "test" in node.log("receiver").lower(), "the alert arrives")
+    node.write("/root/typed", f"stty cols 100 rows 30; TERM=xterm {top}")
+    quit_when_done = "until grep -qs 'report.*done' /root/top; do sleep 0.5; done; printf q"
+    node.do(f"({quit_when_done}) | script -qefc 'sh /root/typed' /root/top", within_s=RUN_TIMEOUT_S)
+
+
+@pytest.mark.parametrize("installer", ["package", "pip"])
+def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(
+    deb: Path, wheels: Path, installer: str
+) -> None:
     """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox.
 
     The last machine is an observer, whose configuration file ends with another table than the others'.
     """
-    install, set_up, join, guard, permit, configure_alerts, check = blocks("sh", SECTION)
-    assert EXAMPLE_SERVER in configure_alerts
     with bare_machines(deb) as nodes:
         enable_ssh(nodes)
         for node in nodes:
             start_cron(node)
-            node.do(readme_script(install))
-        output = nodes[0].do(readme_script(set_up))
+            if installer == "pip":
+                provide_source(node, wheels)
+                run_in_source(node, INSTALL_WITH_PIP)
+            else:
+                node.do(readme_script(INSTALL_PACKAGE))
+        output = nodes[0].do(readme_script(SET_UP))
         assert "1 of 3 Redis servers" in output
-        token = output.splitlines()[-1]
+        token = nodes[0].do(PRINT_TOKEN)
         observer = nodes[-1]
         for count, node in enumerate(nodes[1:], start=2):
-            output = pasted(node, f"{join.strip()} --observer" if node is observer else join, token)
+            output = pasted(node, f"{JOIN.strip()} --observer" if node is observer else JOIN, token)
             assert "sends no alerts" in output
             assert f"{count} of 3 Redis servers" in output
             assert token not in output
         for node in nodes:
-            node.do(readme_script(guard))
-            output = node.do(
-                readme_script(permit + configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)), within_s=180
-            )
+            node.do(readme_script(GUARD))
+            output = node.do(readme_script(PERMIT + LOCAL_ALERTS), within_s=180)
             assert output.count("saved; the agent has reloaded") == 2, output
             assert LOCAL_SERVER not in output
         assert_remote_change_needs_sudo(nodes[0], nodes[1])
@@ -131,17 +163,47 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
         until(lambda: healthy.match(observer.run("leader health").output), "the observer is healthy again")
         assert observer.shown("leader-redis", "ActiveState") == "active"
 
-        observer.write("/run/receiver.py", RECEIVER)
-        observer.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
-        observer.wait_for_log("receiver", "listening")
         # Each poll starts processes, which would take CPU time from other tests for a minute.
         until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=0.5)
         until(lambda: re.search(r"report .*done", observer.run("leader jobs").output), "the run is recorded")
-        assert "report" in observer.do(readme_script(check))
-        observer.wait_for("receiver", lambda: "test" in observer.log("receiver").lower(), "the alert arrives")
+        assert_check_passes(nodes)
         assert not run_minutes([observer])
         minutes = run_minutes(nodes)
         assert len(minutes) == len(set(minutes))
         # The doctor rightly reports a server as critical if a stall outlasts its probe.
         until(lambda: "CRITICAL" not in observer.run("leader doctor").output, "nothing is critical")
         assert_daily_commands_work(nodes)
+
+
+def test_pip_nodes_on_existing_servers_have_all_safeguards_and_run_is_leader_once_a_minute(deb, wheels):
+    """The README's first crontab runs beside the quick start's. The probes' port is on before others join."""
+    with bare_machines(deb, ADDRESSES[:4]) as (*nodes, servers):
+        start_listed_servers(servers, SET_UP_WITH_URLS)
+        for node in nodes:
+            start_cron(node)
+            provide_source(node, wheels)
+            run_in_source(node, INSTALL_WITH_PIP)
+        assert "3 of 3 Redis servers" in nodes[0].do(SET_UP_WITH_URLS)
+        nodes[0].do(*blocks("sh", "From another machine"))
+        for node, join in zip(nodes[1:], (JOIN, f"{JOIN.strip()} --install-service"), strict=True):
+            output = pasted(node, join, nodes[0].do(PRINT_TOKEN))
+            node.do(re.search("leader config set api.listen .*", output)[0].strip())
+        for node, address in zip(nodes, ADDRESSES, strict=False):
+            servers.do(f"curl --fail http://{address}:8009/livez")
+            node.do(readme_script(GUARD + PERMIT + LOCAL_ALERTS), within_s=180)
+            node.write("/usr/local/bin/refresh-cache", "#!/bin/sh\ndate +%s >> /var/tmp/starts\n", 0o755)
+            node.write("/run/crontab", blocks("crontab")[0])
+            node.do("crontab /run/crontab")
+        assert_check_passes(nodes)
+
+        def minutes() -> list[int]:
+            starts = "".join(node.run("cat /var/tmp/starts").output for node in nodes)
+            return sorted(int(start) // 60 for start in starts.split())
+
+        until(lambda: len(set(minutes())) >= 3, "the job runs three times", 300, poll_s=2)
+        found = minutes()
+        assert found == list(range(found[0], found[-1] + 1))
+        safeguards = nodes[0].do("leader status --safeguards")
+        states = dict(row.split()[:2] for row in safeguards.splitlines()[1:])
+        assert states.pop("catch-up") == "unused"  # test_pip.py has a line that needs it
+        assert set(states.values()) == {"on"}, safeguards

@@ -7,10 +7,7 @@ import pytest
 from tests.packaging.bare import ADDRESSES, bare_machines, readme_script
 from tests.packaging.machine import SHARED
 from tests.packaging.test_five_minutes import (
-    EXAMPLE_SERVER,
-    LOCAL_SERVER,
     RUN_TIMEOUT_S,
-    SECTION,
     pasted,
     run_minutes,
     start_cron,
@@ -19,6 +16,15 @@ from tests.packaging.test_setup import leader_of
 from tests.support.certificates import Authority
 from tests.support.pages import blocks
 from tests.support.polling import until
+from tests.support.quick_start import (
+    GUARD,
+    INSTALL_PACKAGE,
+    JOIN,
+    LOCAL_ALERTS,
+    PERMIT,
+    PRINT_TOKEN,
+    SET_UP,
+)
 
 pytestmark = [
     pytest.mark.slow,
@@ -27,8 +33,6 @@ pytestmark = [
     ),
     pytest.mark.timeout(600),
 ]
-INSTALL, SET_UP, JOIN, GUARD, PERMIT, ALERTS, _ = blocks("sh", SECTION)
-LOCAL_ALERTS = ALERTS.replace(EXAMPLE_SERVER, LOCAL_SERVER)
 JOIN_AS_OBSERVER, SET_UP_ONE_SERVER = blocks("sh", "Only two machines")
 PRIMARY = "primary.example.org"
 
@@ -38,7 +42,7 @@ def install(nodes):
     for node in nodes:
         start_cron(node)
         node.do("useradd deploy")
-        node.do(readme_script(INSTALL))
+        node.do(readme_script(INSTALL_PACKAGE))
 
 
 def finish_quick_start(nodes):
@@ -57,7 +61,7 @@ def test_two_machines_with_an_observer_survive_the_loss_of_the_leader(deb):
     with bare_machines(deb) as nodes:
         first, second, observer = nodes
         install(nodes)
-        token = first.do(readme_script(SET_UP)).splitlines()[-1]
+        token = first.do(readme_script(SET_UP + PRINT_TOKEN)).splitlines()[-1]
         pasted(second, JOIN, token)
         pasted(observer, JOIN_AS_OBSERVER, token)
         observer.do(readme_script(LOCAL_ALERTS), within_s=180)
@@ -75,7 +79,7 @@ def test_two_machines_alone_run_the_job_only_while_the_listed_one_is_up(deb):
     with bare_machines(deb, ADDRESSES[:2]) as nodes:
         listed, other = nodes
         install(nodes)
-        pasted(other, JOIN, listed.do(readme_script(SET_UP_ONE_SERVER)).splitlines()[-1])
+        pasted(other, JOIN, listed.do(readme_script(SET_UP_ONE_SERVER + PRINT_TOKEN)).splitlines()[-1])
         finish_quick_start(nodes)
 
         listed.kill()

@@ -40,7 +40,8 @@ def test_readme_is_short_and_starts_with_the_commands() -> None:
     text = README.read_text()
     first_screen = "\n".join(text.splitlines()[:24])
     assert len(text.split()) <= 1200
-    for command in ("leader is-leader && ", "make demo", "make test"):
+    assert all(word in first_screen for word in ("leader election", "Redis", "Unix socket"))
+    for command in ("leader is-leader && ", "leader top", "leader health", "make demo", "make test"):
         assert command in first_screen
 
 
@@ -69,20 +70,9 @@ def test_manual_index_links_every_page() -> None:
     assert set(index.parent.rglob("*.md")) - linked == {index}
 
 
-@pytest.mark.parametrize(
-    ("text", "case", "figure"),
-    [
-        (r"An agent needs about (\d+) MB", "1 election, 3 instances", "RSS"),
-        (r"a Redis server (\d+) MB", "one of 3 servers", "RSS"),
-        (r"each running job (\d+) MB", "one running job", "PSS"),
-        (r"the agent needs (\d+) MB", "500 guarded lines, 20 runs each", "RSS"),
-        (r"(\d+) MB of\sdisk", "500 guarded lines, 20 runs each", "disk"),
-        (r"package installs about (\d+) MB", "size of the package", "installed"),
-    ],
-)
-def test_readme_sizes_are_the_rounded_benchmark_results(text: str, case: str, figure: str) -> None:
+def test_readme_memory_is_the_rounded_benchmark_result() -> None:
     """A new measurement must update the README."""
-    (stated,) = re.findall(text, README.read_text())
-    (row,) = (row for row in load().rows if (row.case, row.who) == (case, OWN))
-    (measured,) = (each.value for each in row.figures if each.name == figure)
+    (stated,) = re.findall(r"An agent needs about (\d+) MB", README.read_text())
+    (row,) = (row for row in load().rows if (row.case, row.who) == ("1 election, 3 instances", OWN))
+    (measured,) = (each.value for each in row.figures if each.name == "RSS")
     assert int(stated) == pytest.approx(measured, abs=1)
