@@ -1,4 +1,4 @@
-"""Wall time of `leader is-leader` on the leader and on a follower, as a whole process.
+"""Wall time of `leader is-leader` on the leader and on a follower, and of a probe, as a whole process.
 
     python -m tests.benchmarks.is_leader [--quick]
 
@@ -21,12 +21,13 @@ from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.own import own_cluster
-from tests.benchmarks.rows import OWN, Figure, latency_figures, report_row
+from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.installed import install, run
 
 LEADER, FOLLOWER, IN_PYTHON = "on the leader", "on a follower", "on the leader, in Python"
 SHELL, PYTHON = "`sh -c true`", "bare Python"
 BASELINES = {LEADER: SHELL, FOLLOWER: PYTHON, IN_PYTHON: PYTHON}
+PROBE, MAX_PROBE_RATIO = "`health --live`", 1.2
 WARM_UP_RUNS = 5
 DISCARD_OUTPUT = (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)
 
@@ -46,7 +47,7 @@ class Command:
 
 
 def main() -> int:
-    """Run the benchmark, which has no goal."""
+    """Run the benchmark."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true")
     runs = 10 if parser.parse_args().quick else 200
@@ -64,6 +65,7 @@ def main() -> int:
             PYTHON: Command([str(programs / "python"), "-I", "-c", "pass"]),
             IN_PYTHON: Command([str(programs / "leader-python"), "is-leader"], leader.socket_path),
             FOLLOWER: Command(argv, follower.socket_path, code=1),
+            PROBE: Command([str(programs / "leader"), "health", "--live"], follower.socket_path),
         }
         peers = start_peers(stack, directory)
         times |= time_interleaved(pythons | peers, runs)
@@ -72,7 +74,10 @@ def main() -> int:
             report_row(case, OWN, [*latency_figures(times[case]), ratio])
             for peer in peers:
                 report_row(case, peer, latency_figures(times[peer]))
-    return 0
+        probe_ratio = median(times[PROBE]) / median(times[FOLLOWER])
+        ratio = Figure("ratio", probe_ratio, "times `is-leader` on a follower", most=MAX_PROBE_RATIO)
+        report_row(PROBE, OWN, [*latency_figures(times[PROBE]), ratio])
+    return exit_code()
 
 
 def start_peers(stack: ExitStack, directory: Path) -> dict[str, Command]:

@@ -57,6 +57,7 @@ COMPARISONS = (
     PublishedRow("A crashed daemon runs again", "service-restart", DAEMON_CRASH, (SAME_NODE, OTHER_NODE)),
     PublishedRow("`leader is-leader` on the leader", "is-leader", "on the leader", MEDIAN),
     PublishedRow("`leader is-leader` on a follower", "is-leader", "on a follower", MEDIAN),
+    PublishedRow("`leader health --live`", "is-leader", "`health --live`", MEDIAN),
     PublishedRow(
         "Memory and CPU of an idle agent", "footprint-3-instances", "1 election, 3 instances", RESOURCES
     ),
