@@ -1,1 +1,1 @@
-"""`leader setup`: `command.py` puts the steps in order, and `report.py` says what remains to do."""
+"""`leader setup`: its steps in order, and what it tells the administrator. Read `command.py` first."""

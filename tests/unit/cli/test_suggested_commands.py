@@ -23,6 +23,7 @@ COMMAND = re.compile(r"leader config (?:set|unset) [^`;]+")
 EXAMPLES = {
     "DURATION": "8s",
     "HOST:PORT": "127.0.0.1:8009",
+    "{shlex.quote(address)}": "127.0.0.1:8009",
     "{election}": "reports",
     "{key}": "jobs.on_trouble",
     "{format_list_arguments([user])}": "alice",
