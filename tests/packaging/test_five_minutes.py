@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, bare_machines, readme_script
 from tests.packaging.machine import Machine
 from tests.packaging.source import provide_source, run_in_source, start_listed_servers
@@ -203,7 +204,8 @@ def test_pip_nodes_on_existing_servers_have_all_safeguards_and_run_is_leader_onc
         until(lambda: len(set(minutes())) >= 3, "the job runs three times", 300, poll_s=2)
         found = minutes()
         assert found == list(range(found[0], found[-1] + 1))
+        # A claim in progress blocks a hand-over, so cron failover can be listed as off just after a due time.
+        until(lambda: 25 <= wall_ms() // 1000 % 60 < 45, "no run is being claimed", 70, poll_s=1)
         safeguards = nodes[0].do("leader status --safeguards")
-        states = dict(row.split()[:2] for row in safeguards.splitlines()[1:])
-        assert states.pop("catch-up") == "unused"  # test_pip.py has a line that needs it
-        assert set(states.values()) == {"on"}, safeguards
+        # Catch-up is listed only for a line that asks for it, as in test_pip.py.
+        assert [row.split()[1] for row in safeguards.splitlines()[1:]] == ["on"] * 5, safeguards
