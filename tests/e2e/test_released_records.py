@@ -15,6 +15,7 @@ from tests.e2e.released import (
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_RUN_LOG,
+    RELEASES_WITH_RUN_TICKETS,
     RELEASES_WITH_SERVICES,
     Release,
     install_release,
@@ -118,8 +119,9 @@ def assert_records_apply(node: Node) -> None:
     assert output_of(node, "once", "daily", "--gap", "24h", "--", "echo", "ran") == ""
 
 
-def test_mark_of_a_first_start_outlasts_a_write_by_the_older_version(cluster: Cluster) -> None:
-    """That version reads the history and drops the mark. It is restored once, and the record then settles."""
+def test_mark_of_a_first_start_outlasts_a_write_by_the_older_version(cluster: Cluster, commit: str) -> None:
+    """A version before 0.7 marks no run, and drops the mark. It is restored, and the record then settles."""
+    marks = [commit in RELEASES_WITH_RUN_TICKETS, True]
 
     def stored_history() -> tuple[str, list[bool]]:
         record = admin(cluster.quorum, "HGET", "leader:test:records", "history/pay:default") or ""
@@ -129,13 +131,13 @@ def test_mark_of_a_first_start_outlasts_a_write_by_the_older_version(cluster: Cl
     for node in (cluster.nodes["new"], cluster.nodes["old"]):
         hand_over(cluster, node)
         output_of(node, "once", "pay", "--gap", "1ms", "--", "true")
-    until(lambda: stored_history()[1] == [False, True], "both runs are stored, and only the first is marked")
+    until(lambda: stored_history()[1] == marks, "both runs are stored, each with the mark of its version")
     until(lambda: len(status_of(cluster.nodes["old"], "pay")["runs"]) == 2, "the older node lists both")
 
     def has_settled() -> bool:
         before = stored_history()
         time.sleep(3)  # longer than any delayed write
-        return stored_history() == before and before[1] == [False, True]
+        return stored_history() == before and before[1] == marks
 
     until(has_settled, "the record is no longer rewritten")
 
