@@ -1,6 +1,6 @@
 """The one shared record that holds all mutes. Its decoder gets untrusted data.
 
-A record for each job would not fit into the reply with which older agents list all records.
+A record for each job would not fit into the one reply that lists the stamps of all records.
 """
 
 from contextlib import suppress

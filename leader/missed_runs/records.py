@@ -31,7 +31,7 @@ from leader.records.model import ReplicatedTableSchema
 
 MAX_ELECTIONS = 1000
 MAX_DATED_ELECTIONS = 20
-"""Older agents read the stamps of all shared records in one reply, which has room for few more."""
+"""The stamps of all shared records must fit into one reply, which has room for few more."""
 MAX_CHARS_PER_LINE, MAX_SCHEDULE_CHECK_CHARS, MAX_LEASE_CHECK_CHARS = 100, 400_000, 1000
 
 MISS_FILE, REPORT_FILE = "unconfirmed-misses.json", "uncertain-runs.json"

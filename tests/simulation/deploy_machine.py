@@ -9,7 +9,7 @@ from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.cron.dialects import CronDialect
 from leader.inventory.local_inventory import SCAN_FAILED
 from leader.inventory.reload_tracker import CronProcess, CronReloadTracker, CronTableState
-from leader.membership.entry import FEATURES, OWED_LINES
+from leader.membership.entry import FEATURES, MIN_PEER_FEATURE
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import Schedule, TimeZone
@@ -178,7 +178,7 @@ class DeployAgent(CatchUpAgent):
             self.owed_lines.update = lambda: None
 
     def _decode_entry(self, node: str, _text: str) -> SimpleNamespace:
-        features = set(FEATURES) - {OWED_LINES} if self.machines[node].is_older else FEATURES
+        features = set(FEATURES) - {MIN_PEER_FEATURE} if self.machines[node].is_older else FEATURES
         is_leader = self._promises.leader("default") is self.machines[node].node.agent
         roles = {"default": "holder" if is_leader else "candidate"}
         return SimpleNamespace(

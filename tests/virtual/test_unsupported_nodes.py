@@ -1,0 +1,69 @@
+"""A node whose registry entry is that of a release before the previous one."""
+
+from leader.membership.entry import FEATURES, JOB_STOP, MIN_PEER_FEATURE
+from tests.virtual.failover import older_registry_entry, start_ranked
+from tests.virtual.job_helpers import forecast, guarded_crontab, programs
+
+
+def node_without(*features: str):
+    """Return a context in which node b lacks these features."""
+    return older_registry_entry("b", features=[each for each in FEATURES if each not in features])
+
+
+def test_node_gets_a_warning_at_once_and_an_alert_that_only_its_upgrade_ends(cluster):
+    """A restart is no upgrade."""
+    with node_without(MIN_PEER_FEATURE):
+        a, b = start_ranked(cluster, dict.fromkeys("ab", ""))
+        assert "b runs leader" in a.run("leader health").output
+        assert a.request("/readyz")[0] == 200
+        cluster.wait(minutes=7)
+        cluster.alerts.expect("b runs a version of leader that is too old")
+        b.stop_agent()
+        cluster.wait(minutes=2)
+        cluster.alerts.expect()
+    b.start_agent()
+    cluster.wait(minutes=3)
+    cluster.alerts.expect("b has been upgraded")
+
+
+def test_no_run_starts_late_or_again_beside_an_unsupported_candidate(cluster):
+    """Both machines lose power while `dump` runs, and return after `mail` was due."""
+    dump, mail = programs(cluster, dump=50, mail=1)
+    crontab = guarded_crontab(dump=(57, "LEADER_RERUN=30m"), mail=(58, "LEADER_CATCH_UP=30m"))
+    with node_without(MIN_PEER_FEATURE):
+        cluster.start(crontab, "ab", launcher=True)
+        a, b = cluster.machines
+        cluster.wait_until("01:57:10")
+        a.power_off()
+        b.power_off()
+        cluster.wait_until("01:58:50")
+        a.boot()
+        cluster.wait_for(a.leads)
+        b.boot()
+        cluster.wait_until("02:03:30")
+        for job in ("dump", "mail"):
+            assert "b runs an older version" in forecast(a, job)
+    assert (dump.minutes, mail.minutes) == (["01:57"], [])
+
+
+def test_active_runs_are_unknown_once_an_unsupported_node_returns_during_disable_all(cluster):
+    """So `--wait` cannot succeed."""
+    with node_without(MIN_PEER_FEATURE):
+        a, b = start_ranked(cluster, dict.fromkeys("ab", ""))
+        assert "on b would still run the jobs" in a.run("leader job disable --all").output
+        b.stop_agent()
+        cluster.wait(minutes=1)
+        a.output_of("leader job disable --all --wait 1m")
+        b.start_agent()
+        cluster.wait_for(a.problems)
+        status, body = a.request("/v1/active-runs")
+    assert (status, "on b would still run the jobs" in str(body)) == (409, True)
+
+
+def test_stop_is_refused_for_a_run_on_a_node_that_would_ignore_it(cluster):
+    """Version 0.2 has no stop requests."""
+    programs(cluster, dump=600)
+    with node_without(MIN_PEER_FEATURE, JOB_STOP):
+        _, a = start_ranked(cluster, dict.fromkeys("ba", guarded_crontab(dump=(1, ""))))
+        cluster.wait_until("02:01:10")
+        assert "on b cannot stop a run" in a.run("leader job stop dump").output
