@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import RELEASES
+from tests.e2e.released import PREVIOUS_RELEASE
 
 TESTS = Path(__file__).parent
 
@@ -94,7 +94,7 @@ PROCESS = [
     "integration/test_commands.py",
     "integration/test_usage_errors.py",
     # The previous release.
-    f"e2e/test_released.py::*{RELEASES[-1]}*",
+    f"e2e/test_released.py::*{PREVIOUS_RELEASE}*",
     # What may run as root, and what other users may do.
     "integration/test_job_owners.py",
     "integration/test_links.py",

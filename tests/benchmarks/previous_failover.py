@@ -27,7 +27,7 @@ from tests.benchmarks.pairs import Pairs, ratio_figures, spread
 from tests.benchmarks.previous_release import MAX_RATIO, install_versions
 from tests.benchmarks.published import AGAINST_RELEASE
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
-from tests.e2e.released import RELEASES, Release
+from tests.e2e.released import PREVIOUS_RELEASE, Release
 from tests.support.agents import short_directory
 from tests.support.polling import until
 
@@ -58,7 +58,7 @@ def report(case: str, pairs: Pairs) -> None:
         Figure("release", fmean(old for _, old in pairs), "ms"),
         *ratio_figures(pairs, fmean, "times", MAX_RATIO),
     )
-    how = f"means of {len(pairs)} rounds; release {RELEASES[-1]}"
+    how = f"means of {len(pairs)} rounds; release {PREVIOUS_RELEASE}"
     report_row(AGAINST_RELEASE.format(case), OWN, figures, how)
 
 

@@ -26,7 +26,7 @@ from leader.model.runs import MAX_STORED_RUNS
 from tests.benchmarks.meter import cpu_ns
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install
-from tests.e2e.released import RELEASES, Release, install_release
+from tests.e2e.released import PREVIOUS_RELEASE, Release, install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import run_job
 
@@ -66,7 +66,7 @@ def main() -> int:
     return exit_code()
 
 
-def install_versions(directory: Path, release: str = RELEASES[-1]) -> tuple[Release, Release]:
+def install_versions(directory: Path, release: str = PREVIOUS_RELEASE) -> tuple[Release, Release]:
     """Install this checkout and a release, and return them in that order."""
     old, new = install_release(directory, release), Release(PROJECT, install(directory / "new"))
     shutil.copy(old.library / "dependencies.pth", new.library)
@@ -91,7 +91,7 @@ def compare(
     rounds: int,
     max_ratio: float | None = MAX_RATIO,
     *,
-    release: str = RELEASES[-1],
+    release: str = PREVIOUS_RELEASE,
 ) -> None:
     """Measure this version's node and the release's in turns, and report the medians."""
     orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first

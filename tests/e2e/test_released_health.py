@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
-from tests.e2e.released import RELEASES, install_release
+from tests.e2e.released import PREVIOUS_RELEASE, install_release
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
@@ -74,7 +74,7 @@ def test_healthy_cluster_stays_healthy_during_and_after_upgrade(name: str, tmp_p
     """The follower is upgraded first. The safeguards that are off are only displayed."""
     deployment, release, alerts = (
         DEPLOYMENTS[name],
-        install_release(tmp_path, RELEASES[-1]),
+        install_release(tmp_path, PREVIOUS_RELEASE),
         tmp_path / "alerts",
     )
     command = f'echo "$LEADER_TEXT" | tee -a {alerts}'

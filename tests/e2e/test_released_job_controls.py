@@ -1,4 +1,4 @@
-"""Locks, parents, slow runs and `job disable --all` beside version 0.6, which has none of them."""
+"""Locks, parents and `job disable --all` beside the previous release, and with 0.6, which lacks them."""
 
 import json
 import sys
@@ -9,29 +9,30 @@ from pathlib import Path
 import pytest
 
 from leader.model.stop_causes import STOPPED_EXIT_CODE
-from tests.e2e.released import Release, install_release
+from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
 from tests.e2e.test_released_alerts import MixedCluster
 from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import unstarted_cluster
 from tests.support import processes
 from tests.support.agents import Node, ProcessResult
 from tests.support.example_jobs import install_crontab
-from tests.support.gated_jobs import GatedJob, final_state, stored_records
+from tests.support.gated_jobs import GatedJob, final_state
 from tests.support.inventories import inventory_of
-from tests.support.job_api import problem_kinds, request, run_job, status_of
-from tests.support.polling import always, until
-from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S
+from tests.support.job_api import problem_kinds, run_job, status_of
+from tests.support.polling import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(720)]
 CURRENT_PROGRAMS = Path(sys.executable).parent
 RAN = ProcessResult(0, "ran\n")
 LEAP_DAY = "0 3 29 2 * root"
+VERSION_0_6 = "e3180216"
+with_version_0_6 = pytest.mark.parametrize("release", [VERSION_0_6], indirect=True)
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Install version 0.6."""
-    return install_release(tmp_path_factory.mktemp("released"), "e3180216")
+@pytest.fixture
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install the previous release, unless the test names another commit."""
+    return shared_release(tmp_path_factory, getattr(request, "param", PREVIOUS_RELEASE))
 
 
 @pytest.fixture
@@ -57,6 +58,7 @@ def assert_refused(result: ProcessResult, reason: str) -> None:
     assert reason in result.stderr
 
 
+@with_version_0_6
 def test_released_guard_ignores_the_new_variables_and_refuses_wait_and_the_new_options(mixed) -> None:
     """Under either agent, its job runs although the lock is held and the parent has failed."""
     mixed.start(leader=mixed.new)
@@ -73,6 +75,7 @@ def test_released_guard_ignores_the_new_variables_and_refuses_wait_and_the_new_o
     assert holder.finish() == 0
 
 
+@with_version_0_6
 def test_current_guard_under_a_released_agent_refuses_only_a_run_that_must_wait(mixed: MixedCluster) -> None:
     """Both agents report the refused runs."""
     mixed.start(leader=mixed.old)
@@ -86,6 +89,7 @@ def test_current_guard_under_a_released_agent_refuses_only_a_run_that_must_wait(
         until(lambda node=node: problem_kinds(node).count("stopped") == 3, f"{node} reports each run")
 
 
+@with_version_0_6
 def test_doctor_warns_only_while_a_released_node_can_lead(mixed: MixedCluster) -> None:
     """That node still reads the other's inventory."""
     old, new = mixed.old, mixed.new
@@ -122,10 +126,8 @@ def test_released_leader_obeys_disable_all_and_enable_all(mixed: MixedCluster) -
     active = GatedJob(old, "called")
     until(lambda: status_of(new, "called")["running"] and status_of(new, "listed"), "the jobs are known")
     output_of(new, "job", "disable", "broken")
-    assert_refused(new.run("job", "disable", "--all", f"--socket={old.socket}"), "too old")
     result = new.run("job", "disable", "--all", "--wait=1s")
     assert (result.code, "still active: called on old" in result.stderr) == (1, True), result
-    assert "older version of leader on old" in result.stderr
     assert active.finish() == 0
     output_of(new, "job", "disable", "--all", "--wait=50s")
     wait_until_disabled(*jobs)
@@ -134,32 +136,39 @@ def test_released_leader_obeys_disable_all_and_enable_all(mixed: MixedCluster) -
     wait_until_disabled("broken")
     assert running_jobs() == ["called", "listed"]
 
+    output_of(old, "job", "disable", "--all")  # version 0.7 also stores a copy for each job
+    wait_until_disabled(*jobs)
+    output_of(new, "job", "enable", "--all")
+    wait_until_disabled("broken")
 
-def test_released_leader_leaves_the_new_tables_and_the_slow_alert_alone(mixed: MixedCluster) -> None:
-    """The run's end brings one recovery, although that node still leads."""
-    old, new = mixed.old, mixed.new
 
-    def new_tables() -> list[dict[str, str]]:
-        return [stored_records(old, table) for table in ("run-tickets", "disabled-all", "slow-runs")]
+@pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
+def test_run_waits_for_the_lock_and_the_parent_of_the_other_version(mixed: MixedCluster, names) -> None:
+    """The leader changes while the first job runs."""
+    first, second = (mixed.cluster.nodes[name] for name in names)
+    mixed.start(leader=first)
+    holder = GatedJob(first, "dump", "--lock=db")
+    holder.wait_until_started()
+    hand_over(mixed.cluster, second)
+    waiting = [GatedJob(second, "index", "--lock=db"), GatedJob(second, "upload", "--needs=dump")]
+    for job in waiting:
+        job.wait_until_waiting()
+    assert not any(job.has_started for job in waiting)
+    assert holder.finish() == 0
+    for job in waiting:
+        job.wait_until_started()
+        assert job.finish() == 0
 
-    mixed.start(leader=new)
-    dump = GatedJob(new, "dump", "--lock=db", "--slow-after=1s")
-    dump.wait_until_started()
-    for action in ("disable", "enable"):
-        output_of(new, "job", action, "--all")
-    mixed.wait_for_alert("dump")
-    until(lambda: '"deliveries":{"' in str(stored_records(old, "slow-runs")), "the delivery is recorded")
-    before = new_tables()
-    assert all(before)
-    assert "dump" in output_of(old, "health", f"--socket={new.socket}", code=1)
-    mixed.release.check_schema(request(new, "/v1/job-status/dump")[1], "job-status")
 
-    hand_over(mixed.cluster, old)
-    old.reload()
-    always(lambda: len(mixed.alerts()) == 1, "it is neither resolved nor repeated", 1.5 * BATCH_DELAY_S)
-    assert (new_tables(), problem_kinds(old), old.leads()) == (before, [], True)
-    assert dump.finish() == 0
-    until(lambda: len(mixed.alerts("dump")) == 2, "the recovery arrives", 2 * ALERT_TIMEOUT_S)
+@with_version_0_6
+def test_disable_all_is_refused_until_the_unsupported_node_has_stopped(mixed: MixedCluster) -> None:
+    """That node would run its jobs during the migration that follows the command."""
+    mixed.start(leader=mixed.new)
+    command = "job", "disable", "--all", "--wait=50s"
+    assert_refused(mixed.new.run(*command), "older version of leader on old would still run")
+    assert call_line(CURRENT_PROGRAMS, mixed.new, "pay") == RAN
+    mixed.old.stop()
+    until(lambda: mixed.new.run(*command).code == 0, "the jobs are disabled")
 
 
 def test_released_leader_raises_no_alert_for_a_cancelled_wait(mixed: MixedCluster) -> None:
@@ -180,7 +189,11 @@ def test_released_leader_raises_no_alert_for_a_cancelled_wait(mixed: MixedCluste
     assert (mixed.alerts("index"), problem_kinds(old)) == ([], ["failed"])
 
 
-@pytest.mark.parametrize("agent", ["old", "new"])
+@pytest.mark.parametrize(
+    ("release", "agent"),
+    [(PREVIOUS_RELEASE, "old"), (PREVIOUS_RELEASE, "new"), (VERSION_0_6, "new")],
+    indirect=["release"],
+)
 def test_alert_threshold_works_with_the_other_versions_guard(mixed: MixedCluster, agent: str) -> None:
     """The first failure is tolerated, and the second is a problem."""
     node = mixed.cluster.nodes[agent]

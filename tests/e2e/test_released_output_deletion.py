@@ -1,4 +1,4 @@
-"""`leader job logs --delete` beside the last two releases without it, and across an upgrade."""
+"""`leader job logs --delete` beside version 0.6, which cannot delete, and across its upgrade."""
 
 from pathlib import Path
 
@@ -15,14 +15,11 @@ from tests.support.polling import until
 pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(300)]
 
 
-@pytest.mark.parametrize(("commit", "setting"), [("8675ac3c", ""), ("e3180216", "log_output = true")])
-def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(
-    tmp_path: Path, commit: str, setting: str
-) -> None:
+def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(tmp_path: Path) -> None:
     """It has run the job, and later refills an empty server on its own."""
-    with unstarted_cluster("ab", 10, more=f"[jobs]\nkeep_output = true\n{setting}") as cluster:
+    with unstarted_cluster("ab", 10, more="[jobs]\nkeep_output = true\nlog_output = true") as cluster:
         (old, new), urls = cluster.nodes.values(), cluster.quorum.urls
-        old.program = install_release(tmp_path, commit).command
+        old.program = install_release(tmp_path, "e3180216").command
         old.start()
         until(old.leads, "the old node leads")
         new.start()
@@ -34,7 +31,7 @@ def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(
 
         result = new.run("job", "logs", "report", "--delete")
         assert (result.code, result.stderr.count("\n")) == (1, 1), result
-        assert f"{old} runs a version of leader before 0.7" in result.stderr
+        assert f"{old} has not confirmed" in result.stderr
         assert not files_with_secret(new.state) | keys_with_secret(*urls)
         until(lambda: output_of(old, "job", "logs", "report") == "", "the old node has the blank record")
 
@@ -47,7 +44,7 @@ def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(
         assert not keys_with_secret(*urls)
 
         old.stop()
-        assert files_with_secret(old.state) or not setting
+        assert files_with_secret(old.state)
         old.program = new.program
         old.start()
         until(lambda: not files_with_secret(old.state), "the upgraded node erases its files")

@@ -1,32 +1,25 @@
-"""The run log beside the last two releases without one, and across an upgrade."""
+"""The run log beside the previous release, and after an upgrade from a release without one."""
 
 import json
 from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.released import Release, install_release
+from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
 from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.job_api import request
 from tests.support.polling import until
 from tests.support.processes import ProcessResult
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(300)]
-COMMITS = ("4214a6f6", "8675ac3c")
 SECRET = "s3cret"
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param(commit, marks=pytest.mark.xdist_group(f"released-log-{commit}")) for commit in COMMITS
-    ],
-)
+@pytest.fixture
 def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Install each release."""
-    return install_release(tmp_path_factory.mktemp("released"), request.param)
+    """Install the previous release, unless the test names another commit."""
+    return shared_release(tmp_path_factory, getattr(request, "param", PREVIOUS_RELEASE))
 
 
 @pytest.fixture
@@ -64,32 +57,22 @@ def assert_refused(result: ProcessResult, reason: str) -> None:
     assert reason in result.stderr
 
 
-def test_old_nodes_runs_are_listed_and_their_missing_output_is_explained(cluster: Cluster) -> None:
-    """The last failure's output is replicated, so it can be read."""
-    old, new = cluster.nodes["old"], cluster.nodes["new"]
-    output_of(old, "once", "report", "--", "echo", SECRET)
-    output_of(old, "once", "backup", "-c", "echo no such table; exit 3", code=3)
-    expected = {("report", "old", "done"), ("backup", "old", "failed")}
-    until(lambda: listed_runs(new) == expected, "the new node lists both runs")
-    assert_refused(last_output(new, "report"), "old runs an older version")
-    until(lambda: last_output(new, "backup").output == "no such table\n", "the failure's output arrives")
-
-    socket = f"--socket={old.socket}"
-    assert output_of(new, "job", "logs", "backup", socket) == "no such table\n"
-    for command in ("runs", "runs report", "logs report --run last", "logs report -f"):
-        assert_refused(new.run("job", *command.split(), socket), "agent is too old")
-
-
-def test_old_node_reads_a_logging_nodes_failure_and_sees_equal_settings(cluster: Cluster) -> None:
-    """It cannot set `log_output`, so that difference must raise no alert."""
-    old, new = cluster.nodes["old"], cluster.nodes["new"]
-    hand_over(cluster, new)
-    output_of(new, "once", "backup", "-c", "echo no such table >&2; exit 3", code=3)
-    until(lambda: old.run("job", "logs", "backup").output == "no such table\n", "the output arrives")
-    first, second = (node["settings_digest"] for node in request(old, "/v1/inventory")[1]["nodes"])
-    assert first == second is not None
+@pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
+def test_other_version_lists_reads_and_deletes_a_runs_output(cluster: Cluster, names) -> None:
+    """The output of a successful run is stored only on its own node."""
+    writer, reader = (cluster.nodes[name] for name in names)
+    cluster.nodes["old"].config.write_text(cluster.nodes["old"].config.read_text() + "log_output = true\n")
+    cluster.nodes["old"].reload()
+    hand_over(cluster, writer)
+    until(cluster.all_listen, "both nodes are subscribed to all servers")
+    output_of(writer, "once", "report", "-c", f"echo {SECRET} >&2")
+    until(lambda: listed_runs(reader) == {("report", writer.name, "done")}, "the run is listed")
+    until(lambda: last_output(reader, "report").output == f"{SECRET}\n", "its output can be read")
+    output_of(reader, "job", "logs", "report", "--delete")
+    assert_refused(last_output(writer, "report"), "deleted")
 
 
+@pytest.mark.parametrize("release", ["8675ac3c"], indirect=True)
 def test_upgrade_stores_no_output_of_a_successful_run(cluster: Cluster) -> None:
     """That holds although another node logs output. The runs before the upgrade are listed."""
     node, new = cluster.nodes["old"], cluster.nodes["new"]

@@ -7,7 +7,7 @@ import pytest
 
 from leader import __version__
 from tests.e2e.installed import build_wheel, run
-from tests.e2e.released import RELEASES, install_release
+from tests.e2e.released import PREVIOUS_RELEASE, install_release
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory, term_of
 from tests.support.job_api import status_of
 from tests.support.polling import until
@@ -25,7 +25,7 @@ def is_connected(process: Process) -> bool:
 
 def test_upgrade_keeps_the_leadership_and_waiting_and_running_jobs(tmp_path: Path) -> None:
     """The old `leader once` loads some modules late, and then finds those of the new version."""
-    release = install_release(tmp_path, RELEASES[-1])
+    release = install_release(tmp_path, PREVIOUS_RELEASE)
     wheel = build_wheel(tmp_path / "wheel")
     finish = tmp_path / "finish"
     with quorum_of(3) as quorum, short_directory() as directory:

@@ -7,8 +7,8 @@ from pathlib import Path
 from tests.e2e.installed import run
 from tests.e2e.released import VERSIONS, extract_release
 
-REASSEMBLED_RELEASE = "c08ba84"
-"""This release had no lock file, and its build needs a tool that is no longer installed."""
+REASSEMBLED_RELEASES = ("7558f05", "c08ba84")
+"""These releases had no lock file, and their build needs a tool that is no longer installed."""
 BASE_RELEASE = "8675ac3c"
 """The last release whose package has the same layout."""
 
@@ -16,10 +16,13 @@ BASE_RELEASE = "8675ac3c"
 def build_released_package(commit: str, current: Path, directory: Path) -> Path:
     """Build a release's package, of the same kind as the `current` package."""
     source = extract_release(directory, commit)
-    if commit == REASSEMBLED_RELEASE:
+    if commit in REASSEMBLED_RELEASES:
         (directory / "base").mkdir()
         return _reassemble_deb(
-            source, build_released_package(BASE_RELEASE, current, directory / "base"), directory
+            source,
+            VERSIONS[commit],
+            build_released_package(BASE_RELEASE, current, directory / "base"),
+            directory,
         )
     kind, output = current.suffix.removeprefix("."), directory / "packages"
     run([sys.executable, "packaging/build.py", kind, "--to", str(output), "--compression=none"], source)
@@ -27,9 +30,8 @@ def build_released_package(commit: str, current: Path, directory: Path) -> Path:
     return package
 
 
-def _reassemble_deb(source: Path, base: Path, directory: Path) -> Path:
+def _reassemble_deb(source: Path, version: str, base: Path, directory: Path) -> Path:
     """Put the released code, launchers, units and scripts into a later package, beside its libraries."""
-    version = VERSIONS[REASSEMBLED_RELEASE]
     root = directory / "root"
     run(["dpkg-deb", "--raw-extract", str(base), str(root)])
     (code,) = root.glob("usr/lib/leader/lib/*/site-packages/leader")

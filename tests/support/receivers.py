@@ -13,13 +13,10 @@ ALERT_TIMEOUT_S = 180
 """How long to wait for a notification from a real agent."""
 WITHOUT_LONG_ALERT_DELAYS = """
 from leader.alerts import engine
-if delays := getattr(engine, "ALERT_DELAY_MINUTES", None):  # up to 0.5
-    delays |= {kind: 0.2 for kind, delay in delays.items() if delay > 1}
-else:
-    from leader.problems.kinds import PROPERTIES
-    for key, properties in PROPERTIES.items():
-        if (properties.delay_minutes or 0) > 1:
-            PROPERTIES[key] = properties._replace(delay_minutes=0.2)
+from leader.problems.kinds import PROPERTIES
+for key, properties in PROPERTIES.items():
+    if (properties.delay_minutes or 0) > 1:
+        PROPERTIES[key] = properties._replace(delay_minutes=0.2)
 engine.LATE_START_MINUTES = 0.2
 from leader.__main__ import main
 main()
