@@ -9,5 +9,5 @@ MAX_LINES = 2000
 MAX_JOBS = 2 * MAX_LINES
 """The jobs that the claims and the history hold: every line, and as many jobs that are in no crontab."""
 
-MAX_SHARED_RECORDS = 14 * MAX_JOBS
+MAX_SHARED_RECORDS = 16 * MAX_JOBS
 """An upper bound on the shared records of all tables together."""

@@ -24,7 +24,9 @@ from leader.model.faults import NO_FAULT, FaultText
 from leader.records.model import STAMP_DIGITS, SharedRecord
 
 FILE_MODE = 0o600
-MAX_FILE_BYTES, MAX_LINE_BYTES = 256_000_000, 4_000_000
+MAX_FILE_BYTES, MAX_LINE_BYTES = 1_000_000_000, 4_000_000
+COMPACTION_BYTES = 250_000_000
+"""After a downgrade, 0.7 would discard a file of over 256 MB."""
 READ_CHUNK_BYTES = 32_768
 MAX_SECTION_RECORDS = MAX_SHARED_RECORDS
 """More than all tables hold. It bounds the memory and the garbage collection pauses for a huge file."""
@@ -181,7 +183,7 @@ class ReplicatedRecordDiskCopy:
         records, purges = list(self._snapshot()), self._requested_purges
         await run_in_thread(partial(replace, self._path, _lines(records), durably=True, mode=FILE_MODE))
         self._completed_purges = purges
-        self._spare_bytes = max(sum(map(len, _lines(records))), MIN_COMPACTION_BYTES)
+        self._spare_bytes = _appendable_bytes(sum(map(len, _lines(records))))
 
     def _append(self, records: Iterable[SharedRecord]) -> None:
         with os.fdopen(open_regular_file(self._path, os.O_RDWR | os.O_APPEND), "ab") as file:
@@ -201,6 +203,17 @@ class ReplicatedRecordDiskCopy:
             log.warning("%s", message)
         self._write_error, self._spare_bytes = message, 0
         self._changed.set()
+
+
+def _appendable_bytes(size: int) -> int:
+    """Return how much may be appended to a file of this size, which has just been rewritten.
+
+    The obvious rule lets it double, so that rewrites cost no more than appends. But the next start could then
+    discard it as too large, although its records fit. So it is rewritten before `COMPACTION_BYTES`.
+    If the records alone exceed that, no rewrite helps, and only this release's own limit counts.
+    """
+    limit = COMPACTION_BYTES if size < COMPACTION_BYTES else MAX_FILE_BYTES
+    return max(min(size, limit - size), MIN_COMPACTION_BYTES)
 
 
 def _intact_records(lines: Iterable[str]) -> list[SharedRecord]:

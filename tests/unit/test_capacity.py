@@ -40,7 +40,7 @@ from leader.model.runs import MAX_STORED_RUNS
 from leader.model.schedule import UTC, Schedule
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
-from leader.records.file import MAX_FILE_BYTES
+from leader.records.file import COMPACTION_BYTES
 from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.connection import MAX_REPLY_BYTES
@@ -148,13 +148,13 @@ def stamp_reply_bytes() -> int:
 
 
 def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
-    """Agents of 0.3 and earlier read them that way, and so does an agent whose ACL lacks HSCAN."""
+    """An agent whose ACL lacks HSCAN reads them that way."""
     assert stamp_reply_bytes() < MAX_REPLY_BYTES
     assert sum(map(max_records, find_table_schemas())) <= MAX_SHARED_RECORDS
 
 
 def record_file_bytes() -> int:
-    """Return the size of a file with full job tables. It grows to twice its content between rewrites."""
+    """Return the size of a rewritten file with full job tables."""
     now_ms = wall_ms()
     run = JobHistoryEntry("f" * 32, "interrupted", LONG_NAME, now_ms, now_ms, now_ms, 10**8, 255, 10**8)
     history = JobHistory((LONG_NAME, LONG_NAME), (run,) * 3 * MAX_STORED_RUNS)
@@ -168,12 +168,12 @@ def record_file_bytes() -> int:
         TICKET_SCHEMA,
     ):
         total += max_records(schema) * schema.max_chars
-    return 2 * total
+    return total
 
 
 def test_full_job_tables_fit_into_the_record_file() -> None:
-    """A larger file would be ignored as damaged."""
-    assert record_file_bytes() < MAX_FILE_BYTES
+    """After a downgrade, version 0.7 would discard a file of over 256 MB."""
+    assert record_file_bytes() < COMPACTION_BYTES < 256_000_000
 
 
 def test_checkpoint_with_max_deferred_runs_fits_into_its_record() -> None:
@@ -237,5 +237,5 @@ def test_architecture_states_the_room_that_is_left() -> None:
     assert architecture_figures("Room that is left") == [
         ("records of all tables", sum(map(max_records, find_table_schemas())), MAX_SHARED_RECORDS),
         ("bytes of their stamps", stamp_reply_bytes(), MAX_REPLY_BYTES),
-        ("bytes of the record file", record_file_bytes(), MAX_FILE_BYTES),
+        ("bytes of the record file", record_file_bytes(), COMPACTION_BYTES),
     ]
