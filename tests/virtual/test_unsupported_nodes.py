@@ -56,7 +56,7 @@ def test_active_runs_are_unknown_once_an_unsupported_node_returns_during_disable
         a.output_of("leader job disable --all --wait 1m")
         b.start_agent()
         cluster.wait_for(a.problems)
-        status, body = a.request("/v1/active-runs")
+        status, body = a.request("/v1/all-jobs/active-runs", {})
     assert (status, "on b would still run the jobs" in str(body)) == (409, True)
 
 
