@@ -146,7 +146,16 @@ class Scheduler:
         )
 
     def _needs_leadership(self) -> bool:
-        # An inner guard reports nothing, and no other replica reaches it. It gets as long as a call may wait.
+        """Return whether a hand-over now could lose a run of the current minute.
+
+        The obvious test is whether a call is still to be made, or is waiting for the decision on its claim.
+        A command that has started no longer needs a leader.
+
+        But in a line such as `leader is-leader && job`, the command asks again after the run was claimed.
+        After a hand-over it would get a no, while the other replicas skip the line because its run is taken.
+        That inner guard does not report when it has asked. So its line gets as long as a call may be delayed.
+        A clock that was set back before the due time ends this wait, instead of prolonging it.
+        """
         return bool(self._timetable.pending) or any(
             call.is_waiting
             or (

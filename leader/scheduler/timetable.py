@@ -78,20 +78,31 @@ class Timetable:
         self._is_stopped = True
 
     def advance(self, now_ms: int) -> ClockProgress:
-        """Drop the calls that are too late, and add those of a minute that has just begun."""
+        """Drop the calls that are too late, and add those of a minute that has just begun.
+
+        The obvious rule calls the lines whenever the minute differs from the previous reading's. But a clock
+        that is set back across the start of a minute would then call the previous minute again. Calling only
+        minutes that were never seen fails too: after a step back of an hour, nothing would run for an hour.
+
+        So there are two marks. `_minute_ms` follows the clock both ways, and a minute begins only when it
+        moves forwards. `_latest_minute_ms` stays ahead, and tells `_due_calls` that a minute is repeated.
+        """
         expired: tuple[DueCall, ...] = ()
+        # The clock may have moved either way. All pending calls are of one minute, since they expire before
+        # the next one begins, so the first stands for all.
         if self.pending and abs(now_ms - self.pending[0].due_ms) > MAX_CALL_DELAY_MS:
             expired, self.pending = tuple(self.pending), deque()
         previous_ms, minute_ms = self._minute_ms, now_ms - now_ms % MINUTE_MS
         self._minute_ms = minute_ms
         if self._latest_minute_ms - now_ms > CLOCK_CHANGE_MARGIN_MS:
-            self._latest_minute_ms = minute_ms
+            self._latest_minute_ms = minute_ms  # a correction: no line waits for the wrong time to return
         if minute_ms <= previous_ms or self._is_stopped:
             return ClockProgress(expired=expired)
         is_in_time = now_ms - minute_ms <= MAX_NOTICE_DELAY_MS
         if is_in_time:
             self.pending += self._due_calls(minute_ms)
         self._latest_minute_ms = max(self._latest_minute_ms, minute_ms)
+        # Normally this range is empty: the minute follows the previous one, and was noticed in time.
         skipped = SkippedMinutes(previous_ms + MINUTE_MS, minute_ms - MINUTE_MS if is_in_time else minute_ms)
         return ClockProgress(True, skipped if skipped.first_ms <= skipped.last_ms else None, expired)
 

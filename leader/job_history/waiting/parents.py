@@ -45,11 +45,22 @@ class ParentWait:
         return max(obstacles, key=lambda obstacle: bool(obstacle.cause), default=None)
 
     def _check_parent(self, run: JobHistoryEntry, name: str) -> Obstacle | None:
+        """Return None if this parent has succeeded, or else why the run must wait or end.
+
+        The hard case is a parent whose run is unknown. The obvious rule takes that for a failure. But when
+        both lines are due together, cron may call the parent second, and an interrupted run may still report
+        its result. Waiting forever is wrong too: a missed parent would block the child without any failure.
+
+        So an unknown parent gets a timeout. It counts only while the state stays unknown without a break, and
+        while no late start is expected, which has a deadline of its own. A running parent gets none, since a
+        job may take any time. That is why a cycle must be detected: its runs all count as running.
+        """
         key, now = self._find_job(name, self._key[1]), clock.now_ns()
         if key == self._key:
             return Obstacle(
                 "it waits for itself: remove its name from its LEADER_NEEDS", StopCause.DEPENDENCY, name
             )
+        # Removing the time restarts the timeout, unless it is put back below.
         state, unknown_since = self._state(key, run), self._unknown_since.pop(name, now)
         if state is ParentState.SUCCEEDED:
             return None

@@ -90,9 +90,20 @@ def _was_active(run: JobHistoryEntry, at_ms: int) -> bool:
 
 
 def unscheduled_parent_state(parent: JobHistory, child: JobHistory, called_ms: int) -> ParentState:
-    """Return the state of a parent without a known schedule. A success must be newer than the child's."""
+    """Return the state of a parent without a known schedule, such as one that a timer starts.
+
+    No due time selects the run that is needed. The obvious substitute is the parent's last success. But if
+    its timer has stopped, that one success would start the child every day. And if the parent has run again
+    since, its output may be half replaced. So a success counts only if both of these hold:
+
+    - It ended after the child's last success, so the child has not used it yet.
+    - It is the parent's latest run as of the child's call, or a later run. A call up to one gap after the
+      child's counts as simultaneous, since two timers fire in any order.
+
+    A run that begins even later cannot undo a success. Otherwise a frequent parent could starve its child.
+    """
     since_ms = child.last_success.wall_end_ms if child.last_success else 0
-    for run in parent.runs:
+    for run in parent.runs:  # newest first
         if run.state == RunState.DONE and run.wall_end_ms > since_ms:
             return ParentState.SUCCEEDED
         # This is the parent's latest call, so an earlier success is outdated.
