@@ -19,7 +19,6 @@ from leader.inventory.cron_table_file import open_cron_table_file
 from leader.inventory.crontab_versions import CrontabVersions
 from leader.inventory.reload_tracker import CronReloadTracker, CronTableState
 from leader.jobs.service_lock import FLOCK_LAYOUT, ServiceLock
-from leader.membership.entry import ALERTS_V4
 from leader.membership.service_fields import decode_service_status
 from leader.model.inventory import SHELL_OVERRIDDEN
 from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA, RECORD_KEY
@@ -168,4 +167,4 @@ def test_service_alerts_keep_their_table_keys_and_kinds(commit: str, outage: str
     assert (down.problem.subject, down.problem.node, down.resolution) == ("worker", "a", None)
     assert (moved.problem.subject, moved.problem.node, moved.is_closed) == ("worker", "b", True)
     assert moved.problem.at_ms == read_node_entry(deploy, "a").services[0].failed_ms
-    assert ALERTS_V4 in read_node_entry(deploy, "b").features
+    assert "alerts-v4" in read_node_entry(deploy, "b").features

@@ -16,7 +16,7 @@ from leader.catch_up.start_file import StartRecordFile
 from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.daemon import process_start_time
 from leader.job_history.records import HISTORY_SCHEMA, OUTPUT_DELETION_SCHEMA, OUTPUT_SCHEMA
-from leader.membership.entry import EXITING, OUTPUT_DELETION
+from leader.membership.entry import EXITING
 from leader.model.gap import rerun_start_ms
 from leader.model.output_deletions import is_output_deleted
 from leader.problems.kinds import ProblemKind, ProblemVariant
@@ -77,7 +77,7 @@ def test_deletion_covers_only_the_earlier_runs_of_its_job(split):
     assert not is_output_deleted(deletions, "kept:default", "other", run.started_ms)
     outputs = {key: output.data for key, output in read_table(split, OUTPUT_SCHEMA).items()}
     assert outputs == {"leaky:default": b"", "kept:default": b"output of kept\n"}
-    assert OUTPUT_DELETION in read_node_entry(split, "a").features
+    assert "output-deletion" in read_node_entry(split, "a").features
 
 
 def test_erased_output_log_is_not_rebuilt_again(split, tmp_path):

@@ -17,7 +17,7 @@ def test_node_gets_a_warning_at_once_and_an_alert_that_only_its_upgrade_ends(clu
         assert "b runs leader" in a.run("leader health").output
         assert a.request("/readyz")[0] == 200
         cluster.wait(minutes=7)
-        cluster.alerts.expect("b runs a version of leader that is too old")
+        cluster.alerts.expect("which is too old for this cluster")
         b.stop_agent()
         cluster.wait(minutes=2)
         cluster.alerts.expect()
