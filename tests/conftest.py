@@ -13,6 +13,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.stages import STAGES, StageSelection
 from tests.support.agents import Cluster, log_tails, short_directory
+from tests.support.collection import StaggeredCollection
 from tests.support.reporting import FIGURES_PROPERTY, FiguresReport, ProgressReport, SkipReport
 from tests.support.requirements import is_available, skip_for
 
@@ -45,6 +46,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if hasattr(config, "workerinput"):
         # Under `make coverage`, measuring would slow down the programs under test and change their imports.
         os.environ.pop("COVERAGE_PROCESS_CONFIG", None)
+        config.pluginmanager.register(StaggeredCollection(), "staggered-collection")
         return  # an xdist worker sends its reports to the controller, which prints them
     config.pluginmanager.register(SkipReport(), "skip-report")
     if config.getoption("--figures"):

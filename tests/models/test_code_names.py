@@ -21,14 +21,24 @@ def member_names(definition: ast.ClassDef) -> Iterator[str]:
             yield ast.unparse(member.target)
 
 
+def cited_names(model: str) -> set[str]:
+    """Return the names that a model has in backticks."""
+    return set(re.findall(r"`([^`]+)`", (MODEL_DIRECTORY / f"{model}.pml").read_text()))
+
+
 @pytest.fixture(scope="module")
 def defined_names() -> set[str]:
-    """The product's Lua and Python functions, its classes, and their members as `Class.member`."""
+    """The product's Lua and Python functions, its classes, and their members as `Class.member`.
+
+    Only the modules that may define a cited name are parsed.
+    """
+    cited = {re.escape(name.partition(".")[0]) for model in MODELS for name in cited_names(model)}
+    cited_definition = re.compile(rf"(?:def|class) ({'|'.join(cited)})[(:]")
     names = set()
     for script in PACKAGE.rglob("*.lua"):
         names.update(re.findall(r"^local function (\w+)", script.read_text(), re.MULTILINE))
-    for module in PACKAGE.rglob("*.py"):
-        for definition in ast.parse(module.read_text()).body:
+    for source in filter(cited_definition.search, (module.read_text() for module in PACKAGE.rglob("*.py"))):
+        for definition in ast.parse(source).body:
             if isinstance(definition, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
                 names.add(definition.name)
             if isinstance(definition, ast.ClassDef):
@@ -39,7 +49,7 @@ def defined_names() -> set[str]:
 @pytest.mark.parametrize("model", MODELS)
 def test_names_in_backticks_exist_in_the_code(model: str, defined_names: set[str]) -> None:
     """After a rename, check that the model still describes the code."""
-    names = set(re.findall(r"`([^`]+)`", (MODEL_DIRECTORY / f"{model}.pml").read_text()))
+    names = cited_names(model)
     assert names
     assert names - defined_names == set()
 

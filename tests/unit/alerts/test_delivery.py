@@ -16,6 +16,7 @@ from tests.simulation.alert_cluster import AlertCluster, update_engine
 
 CHECK_INTERVAL_S = 60 // CHECKS_PER_MINUTE
 TIMEOUT_S = COMMAND_TIMEOUT_MS // 1000
+MANY_JOBS = [f"job-{number:02}" for number in range(40)]
 MAX_DELAY_S = 180
 Command = Callable[[AlertMessage], tuple[int, str]]
 """Returns the duration of a call in seconds, and its error."""
@@ -130,7 +131,17 @@ def pagers(*commands: Command, phase_s: int = 0) -> DeliveryCluster:
     return DeliveryCluster({node: {"pager": command} for node, command in nodes}, phase_s)
 
 
-@pytest.mark.parametrize("phase_s", [0, 1, 7, 14])
+@pytest.fixture(scope="module")
+def healthy_arrival_s() -> int:
+    """Return when the alert about `MANY_JOBS` arrives if the commands work."""
+    cluster = pagers(working)
+    cluster.fail_jobs(*MANY_JOBS)
+    cluster.run(330)
+    ((arrived_s, _, _),) = cluster.received
+    return arrived_s
+
+
+@pytest.mark.parametrize("phase_s", [7, *(pytest.param(each, marks=pytest.mark.slow) for each in (0, 1, 14))])
 @pytest.mark.parametrize(
     "commands",
     [
@@ -144,18 +155,15 @@ def pagers(*commands: Command, phase_s: int = 0) -> DeliveryCluster:
     ids=lambda commands: "-".join(command.__name__ for command in commands),
 )
 def test_alert_arrives_once_and_at_most_three_minutes_late(
-    commands: tuple[Command, ...], phase_s: int
+    commands: tuple[Command, ...], phase_s: int, healthy_arrival_s: int
 ) -> None:
     """The delay is measured against a cluster whose commands work."""
-    jobs = [f"job-{number:02}" for number in range(40)]
-    healthy, faulty = pagers(working), pagers(*commands, phase_s=phase_s)
-    for cluster in (healthy, faulty):
-        cluster.fail_jobs(*jobs)
-        cluster.run(330)
-    ((expected_s, _, _),) = healthy.received
+    faulty = pagers(*commands, phase_s=phase_s)
+    faulty.fail_jobs(*MANY_JOBS)
+    faulty.run(330)
     ((arrived_s, _, message),) = faulty.received
-    assert arrived_s - expected_s <= MAX_DELAY_S
-    assert message.jobs == jobs
+    assert arrived_s - healthy_arrival_s <= MAX_DELAY_S
+    assert message.jobs == MANY_JOBS
 
 
 def test_takeover_follows_two_attempts_and_repeats_nothing_for_other_receivers() -> None:

@@ -215,6 +215,8 @@ class ServerThread:
 def process(path: Path, **settings: object) -> "Iterator[subprocess.Popen[str]]":
     """Run a server process during the block, with these settings for its data source.
 
+    It takes almost a second to start, so use `thread` unless the test sends it a signal.
+
     It stays in this session. The scheduler divides CPU time between sessions, so in a new one its startup
     would get as much as all other tests together.
     """

@@ -15,7 +15,7 @@ from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
 from tests.support.fake_server import canned_response
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.support.processes import running
-from tests.unit.api.fakes import InitiallyExpiredSource, process, stop_process, thread
+from tests.unit.api.fakes import FakeSource, InitiallyExpiredSource, process, stop_process, thread
 from tests.unit.api.lease_clock import LONG_LEASE, REMAINING_S, LeaseClock
 from tests.unit.api.talking import REQUEST_TIMEOUT_S
 
@@ -30,7 +30,7 @@ def is_leader(request: pytest.FixtureRequest, path: Path) -> Callable[..., bool]
 
 def test_leadership_on_leader_returns_term_and_remaining_lease(path: Path) -> None:
     """The time since the request is already subtracted."""
-    with process(path, **LONG_LEASE):
+    with thread(path, FakeSource(**LONG_LEASE)):
         client = Client(path)
         leadership = client.leadership("reports")
         assert (leadership.leader, leadership.term, leadership.node) == (True, 4610, "web-1")
@@ -40,20 +40,20 @@ def test_leadership_on_leader_returns_term_and_remaining_lease(path: Path) -> No
 
 def test_leadership_on_follower_returns_current_holder(path: Path) -> None:
     """Not being the leader is a result, not an error."""
-    with process(path, leads=False):
+    with thread(path, FakeSource(leads=False)):
         assert Client(path).leadership() == LeadershipStatus("default", "web-1", False, 4610, "web-2", 0)
 
 
 def test_status_and_election_return_dictionaries(path: Path) -> None:
     """Dictionaries let a newer agent add fields."""
-    with process(path):
+    with thread(path):
         assert Client(path).status()["cluster"] == "prod"
         assert Client(path).election("reports")["role"] == "holder"
 
 
 def test_unknown_election_error_lists_existing_elections(path: Path) -> None:
     """This holds for any characters in the name. The exit code is 2."""
-    with process(path):
+    with thread(path):
         for name in ("nope", "a/b c", "ü"):
             for ask in (Client(path).leadership, Client(path).election, Client(path).wait):
                 with pytest.raises(UnknownElection, match="there is: default, reports"):
@@ -62,7 +62,7 @@ def test_unknown_election_error_lists_existing_elections(path: Path) -> None:
 
 def test_client_rejects_response_with_expired_lease(path: Path, is_leader: Callable[..., bool]) -> None:
     """If the lease has expired when the response arrives, leadership is unknown (rule R6)."""
-    with process(path, remaining_ms=0), pytest.raises(AgentUnreachable, match="too old"):
+    with thread(path, FakeSource(remaining_ms=0)), pytest.raises(AgentUnreachable, match="too old"):
         is_leader()
 
 
@@ -130,14 +130,14 @@ def test_wait_returns_leadership_when_agent_starts_later(path: Path) -> None:
         "-c",
         f"from leader.api.client import Client; print(Client({str(path)!r}).wait())",
     ]
-    with running(command, stdout=subprocess.PIPE) as waiting, process(path):
+    with running(command, stdout=subprocess.PIPE) as waiting, thread(path):
         said, _ = waiting.communicate(timeout=30)
     assert "leader=True" in said
 
 
 def test_wait_for_any_node_accepts_another_holder(path: Path) -> None:
     """This is what `leader wait --any` uses."""
-    with process(path, leads=False):
+    with thread(path, FakeSource(leads=False)):
         leadership = Client(path).wait(any_node=True, timeout=WAIT_TIMEOUT_S)
         assert leadership is not None
         assert leadership.holder == "web-2"
@@ -147,7 +147,7 @@ def test_wait_timeout_returns_none_on_follower_and_raises_without_agent(
     path: Path, clock: LeaseClock
 ) -> None:
     """None means that another node led throughout; the error means that no response arrived."""
-    with process(path, leads=False):
+    with thread(path, FakeSource(leads=False)):
         client = Client(path)
         clock.advance_after_each_response(client, 60)
         assert client.wait(timeout=100) is None
@@ -164,5 +164,5 @@ def test_client_rejects_too_long_socket_path(tmp_path: Path) -> None:
 def test_is_leader_function_uses_leader_socket_variable(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The library finds the socket in the same way as the command."""
     monkeypatch.setenv("LEADER_SOCKET", str(path))
-    with process(path):
+    with thread(path):
         assert leader.is_leader(timeout=REQUEST_TIMEOUT_S)

@@ -11,7 +11,7 @@ from leader.api.token import FencingToken, resolve_token
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from tests.support.polling import WAIT_TIMEOUT_S
-from tests.unit.api.fakes import FakeSource, process, thread
+from tests.unit.api.fakes import FakeSource, thread
 from tests.unit.api.lease_clock import (
     LONG_LEASE,
     REMAINING_S,
@@ -64,7 +64,7 @@ def test_missing_or_invalid_token_raises_usage_error(environment: dict[str, str]
 def test_check_confirms_term_from_environment(path: Path, set_run_environment: EnvironmentSetter) -> None:
     """It returns the remaining lease of the election that the program was started for."""
     set_run_environment(SOCKET=path, TERM=4610, ELECTION="reports")
-    with process(path, **LONG_LEASE):
+    with thread(path, FakeSource(**LONG_LEASE)):
         assert leader.check().election == "reports"
         assert REMAINING_S - WAIT_TIMEOUT_S < leader.check(for_s=5).remaining_ms / 1000 <= REMAINING_S
 
@@ -81,7 +81,7 @@ def test_check_raises_when_leadership_is_lost_or_lease_too_short(
     path: Path, settings: dict[str, object], for_s: float, message: str
 ) -> None:
     """A different term is a different leadership, even on the same node."""
-    with process(path, **settings), pytest.raises(LeadershipLost, match=message) as caught:
+    with thread(path, FakeSource(**settings)), pytest.raises(LeadershipLost, match=message) as caught:
         Client(path).check(term=4610, for_s=for_s)
     assert caught.value.exit_code == 75
 
@@ -90,7 +90,7 @@ def test_check_without_agent_raises_unreachable_not_leadership_lost(path: Path) 
     """An unknown election has its own error too."""
     with pytest.raises(AgentUnreachable):
         Client(path).check(term=4610)
-    with process(path), pytest.raises(UnknownElection):
+    with thread(path), pytest.raises(UnknownElection):
         Client(path).check("nope", term=4610)
 
 

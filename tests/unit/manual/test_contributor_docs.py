@@ -34,6 +34,12 @@ def project_paths() -> list[Path]:
 
 
 @cache
+def source_words() -> set[str]:
+    """Return the words of `source_text`."""
+    return set(re.findall(r"\w+", source_text()))
+
+
+@cache
 def source_text() -> str:
     """Return the text of all programs, scripts and units."""
     suffixes = ("", ".py", ".lua", ".pml", ".sh", ".service")
@@ -58,8 +64,7 @@ def test_cited_names_occur_in_the_source(document: str) -> None:
     cited = citations(document)
     names = {text for text in cited if re.fullmatch(r"\w+|[A-Z][a-z]\w+\.\w+", text)}
     assert names
-    words = set(re.findall(r"\w+", source_text()))
-    assert [name for name in names if not words.issuperset(name.split("."))] == []
+    assert [name for name in names if not source_words().issuperset(name.split("."))] == []
     files = (re.escape(name).replace("CLUSTER", r"\{[\w.]+\}") for name in filter(DATA_FILE.fullmatch, cited))
     assert [file for file in files if not re.search(file, source_text())] == []
 
