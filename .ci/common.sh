@@ -10,16 +10,6 @@ unset PYTHONDONTWRITEBYTECODE # cached bytecode speeds up the many subprocesses
 # What the stages of .ci/run need. Those of .ci/release add to it.
 base_packages=(apprise busybox-static ca-certificates cron curl gcc git iproute2 libc6-dev make man-db mandoc mount openssh-client openssh-server openssl passwd procps python3 python3-venv redis-server redis-tools sudo systemd util-linux)
 
-# Starts a stage, and prints the duration of the previous one. The last stage must not be followed by any
-# output, so its duration is the one in pytest's closing line.
-stage_name=setup
-stage_started=$SECONDS
-begin_stage() {
-    echo "$0: $stage_name took $((SECONDS - stage_started)) s; starting $1 after $SECONDS s in total"
-    stage_name=$1
-    stage_started=$SECONDS
-}
-
 make_stage() {
     case $1 in
     lint) make --no-print-directory lint ;;
