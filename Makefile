@@ -10,6 +10,8 @@ DEMO := .venv/.demo
 PYTEST_OPTIONS = --dist loadgroup --no-loadscope-reorder $(if $(SEEDS),--seeds $(SEEDS)) $(if $(FIGURES),--figures) \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(TESTS)
 PYTEST = $(BIN)/python -m pytest $(PYTEST_OPTIONS)
+# Handing out thousands of quick tests one by one would cost more than many of them. No group here spans files.
+BY_FILE = --dist loadfile
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
@@ -20,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help venv demo check lint format coverage soak chaos peers fuzz bench man reference completions pictures deb rpm lock clean
 .PHONY: test virtual-test process-test timing-test cron-test examples-test chaos-test packages-test debian13-test load-test
-.PHONY: accident-test seeds-test simulation-test model-test
+.PHONY: accident-test simulation-test mutants-test variants-test seeds-test model-test
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' Makefile
@@ -31,7 +33,7 @@ demo: $(DEMO) ## three agents on an embedded quorum, with jobs, crashes and fail
 	@$(BIN)/leader demo
 
 test: $(STAMP) ## the everyday tests, in a few minutes (TESTS=paths; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
-	@$(PYTEST) -n 4 --stage=everyday
+	@$(PYTEST) -n 3 $(BY_FILE) --stage=everyday
 
 virtual-test: $(STAMP) ## whole agents in virtual time, and the scenarios of the simulations
 	@$(PYTEST) -n 2 --stage=virtual
@@ -60,27 +62,33 @@ debian13-test: $(STAMP) ## the package and the container image on Debian 13; as 
 load-test: $(STAMP) ## the tests that overload the machine or need all of it, one at a time; as root
 	@$(PYTEST) -n 0 --stage=load
 
-accident-test: $(STAMP) ## the slow tests in virtual time: every variant of each accident, long stories, seeds and mutants
+accident-test: $(STAMP) ## the slow tests in virtual time: accidents and long stories
 	@$(PYTEST) -n 2 --stage=accident
 
 seeds-test: SEEDS = 100
 seeds-test: $(STAMP) ## the seeded simulations again, with enough seeds for every kind of fault to occur (SEEDS=n)
 	@$(PYTEST) -n 2 -m seeded
 
-simulation-test: $(STAMP) ## the other simulations: mutants and exhaustive searches
+simulation-test: $(STAMP) ## the other simulations, and a longer run of the fuzzers
 	@$(PYTEST) -n 2 --stage=simulation
 
-model-test: $(STAMP) ## the exhaustive searches of the lease and claim models; needs spin and gcc
+mutants-test: $(STAMP) ## bugs planted in the product, which the checkers must detect; as root
+	@$(PYTEST) -n 2 --stage=mutants
+
+variants-test: $(STAMP) ## each accident on its other targets and at its other timing, and further seeds of the stories
+	@$(PYTEST) -n 2 --stage=variants
+
+model-test: $(STAMP) ## the exhaustive searches of the elector, and of the lease and claim models; needs spin and gcc
 	@$(PYTEST) -n 2 --stage=model
 
 coverage: $(STAMP) ## list the lines and branches of leader/ that `make test` never reaches, subprocesses aside (TESTS=paths)
 	@$(BIN)/coverage erase
-	@$(BIN)/coverage run -m pytest $(PYTEST_OPTIONS) -n 3 --stage=everyday
+	@$(BIN)/coverage run -m pytest $(PYTEST_OPTIONS) -n 3 $(BY_FILE) --stage=everyday
 	@$(BIN)/coverage combine --quiet
 	@$(BIN)/coverage report
 
 check: lint ## format, lint, types, unit tests, rules and scenarios
-	@$(PYTEST) -n 3 --stage=everyday tests/unit tests/rules tests/scenarios
+	@$(PYTEST) -n 3 $(BY_FILE) --stage=everyday tests/unit tests/rules tests/scenarios
 
 lint: $(STAMP) ## format, lint and types
 	@$(BIN)/ruff format --check
@@ -91,13 +99,12 @@ format: $(STAMP) ## format the code, and fix what ruff can fix
 	@$(BIN)/ruff format
 	@$(BIN)/ruff check --fix
 
-soak: $(STAMP) ## the long tests: as many seeds as two cores do in an hour (MINUTES=n), and mutants by seeds alone
+soak: mutants-test variants-test seeds-test model-test ## mutants, variants, seeds and models, then as many seeds as two cores do in an hour (MINUTES=n); as root
 	@$(BIN)/python -m tests.simulation.soak --minutes $(or $(MINUTES),60) --jobs 2
 	@$(BIN)/python -m tests.simulation.soak leases --minutes 10 --jobs 2
 	@$(BIN)/python -m tests.simulation.soak ticks --minutes 20 --jobs 2
 	@$(BIN)/python -m tests.simulation.soak --mutants --jobs 2
 	@$(BIN)/python -m tests.simulation.exhaustive --minutes 2
-	@$(PYTEST) -n 7 -m "slow and not saturating" --timeout 0
 
 chaos: $(STAMP) ## real agents and servers under faults (MINUTES=n, SEED=s; CHANGES=1 changes the quorum, too; SERVICES=1 adds services); as root
 	@$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),10) --seed $(or $(SEED),1) $(if $(CHANGES),--changes) $(if $(SERVICES),--services)

@@ -1,11 +1,14 @@
 """The stage of each test. `pytest --stage=NAME` and `make NAME-test` run one; `make test` runs `everyday`.
 
-`.ci/run` runs `everyday`, `virtual` and `process`, and `.ci/release` runs the others.
+`.ci/run` runs `everyday`, `virtual` and `process`, `make soak` runs `mutants`, `variants` and `model`, and
+`.ci/release` runs the others.
+
 A test that uses the real clock belongs in `.ci/run` only if a stall of the machine cannot fail it.
 """
 
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -39,9 +42,8 @@ EVERYDAY = [
     "fuzz/*",
     "models/*",
     "chaos/test_chaos.py::*mutant_still_matches*",
-    "simulation/test_catch_up.py",
-    "simulation/test_seeds.py::*leases*",
-    "simulation/test_seeds.py::*ticks*",
+    "simulation/test_seeds.py::test_invariants_hold_for_leases",
+    "simulation/test_seeds.py::test_ticks_*",
     "virtual/test_catch_up.py::test_run_starts_late_after_all_machines_were_replaced",
     "virtual/test_job_control.py::test_disabled_job_is_skipped_*",
     "integration/test_agent.py",
@@ -52,19 +54,47 @@ EVERYDAY = [
     "integration/test_shared_records.py",
     "e2e/test_is_leader.py",
     "virtual/test_cron_failover.py::test_hung_cron_loses_no_once_run",
+    "virtual/test_unsupported_nodes.py::test_active_runs_*",
     "virtual/test_handover.py::test_stop_waits_for_the_due_line",
     "virtual/test_leadership_history.py::test_history_distinguishes_*",
     "virtual/test_leadership_history.py::test_follower_outage_*",
     "virtual/test_job_alerts.py::test_failing_job_gets_one_alert_and_one_recovery",
     "virtual/test_output_deletion.py::test_output_is_gone_everywhere_*",
     "virtual/test_mute.py::test_mute_survives_a_power_cut_*",
-    "virtual/test_spare_leader.py::test_alert_outlasts_a_reboot_*",
     "virtual/test_safeguards.py::test_catch_up_is_off_while_*",
 ]
 """A few minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
 
+LONG_UNIT_TESTS = [
+    "unit/catch_up/test_late_start_alerts.py::test_miss_waits_for_its_late_start_although_*",
+    "unit/doctor/test_crontab.py::test_crontab_line_of_100000_*",
+    "unit/doctor/test_crontab_pitfalls.py::test_command_that_is_too_long_*",
+    "unit/problems/test_kinds.py::test_rewording_*",
+    "unit/scheduler/test_timetable.py::test_calls_around_summer_time_*",
+    "unit/tui/test_top_jobs.py",
+]
+"""Each needs several seconds of CPU, so they run with the stories in virtual time."""
+
 PROCESS = [
+    # Unit tests that start Python again and again.
+    "unit/api/test_fork.py",
+    "unit/api/test_gevent.py",
+    "unit/base/test_immutable.py::test_mypy_*",
+    "unit/cli/test_cron.py::test_bad_variable_*",
+    "unit/cli/test_scan_process.py",
+    "unit/cron/test_isolation.py",
+    "unit/cron/test_late_run.py",
+    "unit/inventory/test_local_inventory.py",
+    "unit/inventory/test_unloaded_files.py::test_agent_*",
+    "unit/jobs/test_fence.py",
+    "unit/manual/test_contributor_recipes.py",
+    "unit/manual/test_pages.py::test_man_page_*",
     "unit/test_conftest.py",
+    "unit/test_large_files.py",
+    # The versions of Redis. `make test` runs the same tests on the embedded Valkey.
+    "integration/test_conformance.py::*[[]redis*",
+    "integration/test_instances_jobs.py::*[[]redis*",
+    "integration/test_instances_verdicts.py::*[[]redis*",
     # Signals and reloads.
     "integration/test_agent_process.py",
     "integration/test_agent_reload.py",
@@ -123,11 +153,16 @@ RULES = [
     Rule("load", ["*"], marker="saturating"),
     Rule("timing", ["unit/*", "e2e/*", "integration/*"], marker="timing"),
     Rule("process", PROCESS),
+    Rule("variants", ["virtual/*", "simulation/*"], marker="variant"),
+    Rule("mutants", ["virtual/*::*mutant*", "simulation/*::*mutant*"], marker="slow"),
     Rule("accident", ["virtual/*"], marker="slow"),
     Rule("model", ["models/*"], marker="slow"),
-    Rule("simulation", ["simulation/*"], marker="slow"),
+    Rule("simulation", ["simulation/*", "unit/alerts/*", "fuzz/*"], marker="slow"),
+    Rule("virtual", LONG_UNIT_TESTS),
     Rule("everyday", EVERYDAY),
     Rule("virtual", ["simulation/*::test_scenario_*", "simulation/*::test_every_mutant_still_matches_*"]),
+    Rule("mutants", ["simulation/*::*mutant*", "chaos/test_chaos.py::test_chaos_run_detects_*"]),
+    Rule("model", ["simulation/test_exhaustive.py"]),
     Rule("debian13", DEBIAN13),
     Rule("packages", ["e2e/test_browser.py"]),
     Rule("cron", ["e2e/*", "integration/*"], marker="slow"),
@@ -145,11 +180,17 @@ RULES = [
 STAGES = sorted({rule.stage for rule in RULES})
 
 
+@cache
+def _rules_of(file: str) -> list[tuple[Rule, list[str]]]:
+    """Return the rules that apply to a file, each with its patterns for the names of the tests."""
+    return [(rule, patterns) for rule in RULES if (patterns := rule.name_patterns(file))]
+
+
 def stage_of(file: str, name: str, markers: set[str]) -> str | None:
     """Return the stage of a test, or None if no rule matches it."""
-    for rule in RULES:
+    for rule, patterns in _rules_of(file):
         has_marker = rule.marker is None or rule.marker in markers
-        if has_marker and any(fnmatchcase(name, pattern) for pattern in rule.name_patterns(file)):
+        if has_marker and any(fnmatchcase(name, pattern) for pattern in patterns):
             return rule.stage
     return None
 
@@ -157,9 +198,8 @@ def stage_of(file: str, name: str, markers: set[str]) -> str | None:
 def possible_stages(file: str) -> set[str]:
     """Return the stages that this file's tests can have, whatever their names and markers."""
     stages = set()
-    for rule in RULES:
-        if patterns := rule.name_patterns(file):
-            stages.add(rule.stage)
+    for rule, patterns in _rules_of(file):
+        stages.add(rule.stage)
         if "*" in patterns and rule.marker is None:
             break  # no test is left for the later rules
     return stages

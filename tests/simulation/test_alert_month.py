@@ -133,7 +133,8 @@ class AlertMonth:
 
 @pytest.mark.parametrize("faults", [False, True])
 @pytest.mark.parametrize(
-    ("seed", "days"), [(1, 0.3), *(pytest.param(seed, 30, marks=SLOW) for seed in (1, 2))]
+    ("seed", "days"),
+    [(1, 0.3), pytest.param(1, 30, marks=SLOW), pytest.param(2, 30, marks=[*SLOW, pytest.mark.variant])],
 )
 def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> None:
     """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""

@@ -1,4 +1,4 @@
-"""Every test has a stage, and one of the two CI scripts runs that stage."""
+"""Every test has a stage, and one of the two CI scripts or `make soak` runs that stage."""
 
 import re
 
@@ -16,15 +16,21 @@ def default_stages(script: str) -> list[str]:
     return names.split()
 
 
+def soak_stages() -> list[str]:
+    """Return the stages that `make soak` runs."""
+    (targets,) = re.findall(r"^soak: (.*) ##", (PROJECT / "Makefile").read_text(), re.MULTILINE)
+    return [target.removesuffix("-test") for target in targets.split()]
+
+
 def test_every_test_file_has_a_stage_for_any_test() -> None:
     """A new folder needs a rule."""
     assert [file for file in FILES if stage_of(file, "test_new", set()) is None] == []
 
 
 @pytest.mark.parametrize("stage", STAGES)
-def test_stage_has_a_make_target_and_is_in_exactly_one_ci_script(stage: str) -> None:
+def test_stage_has_a_make_target_and_is_run_by_exactly_one_command(stage: str) -> None:
     """The scripts run its target. Without the `=`, pytest would take `examples` for the folder."""
-    assert [*default_stages(".ci/run"), *default_stages(".ci/release")].count(stage) == 1
+    assert [*default_stages(".ci/run"), *default_stages(".ci/release"), *soak_stages()].count(stage) == 1
     target = "test" if stage == "everyday" else f"{stage}-test"
     assert re.search(
         rf"^{target}:.*\n\t.* --stage={stage}\b", (PROJECT / "Makefile").read_text(), re.MULTILINE
@@ -47,6 +53,7 @@ def test_listed_files_and_tests_exist() -> None:
         ("unit/jobs/test_new.py", {"timing"}, "timing"),
         ("virtual/test_new.py", set(), "virtual"),
         ("virtual/test_new.py", {"slow"}, "accident"),
+        ("virtual/test_new.py", {"slow", "variant"}, "variants"),
         ("integration/test_new.py", set(), "timing"),
         ("integration/test_new.py", {"slow"}, "cron"),
         ("packaging/test_new.py", {"slow", "saturating"}, "load"),
