@@ -20,7 +20,7 @@ CRONTAB = """\
 SHELL=/usr/bin/leader-once
 * * * * * root record once
 """
-WARNING = "c runs leader 0.3.0, which is too old for this cluster"
+WARNING = "c runs leader 0.3.0"
 
 
 def test_one_node_leads_each_run_starts_once_and_the_old_node_is_named(tmp_path_factory):
@@ -35,6 +35,10 @@ def test_one_node_leads_each_run_starts_once_and_the_old_node_is_named(tmp_path_
             node.program = sys.executable, "-c", WITHOUT_LONG_ALERT_DELAYS
         new, _, old = cluster.nodes.values()
         old.program = release.command
+        for guard in ("leader", "leader-once"):
+            (link := cluster.directory / "c.machine/bin" / guard).unlink()
+            link.symlink_to(release.programs / guard)
+        assert "0.3.0" in old.shell("leader --version").output
         cluster.start()
         expected = []
 

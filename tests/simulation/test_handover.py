@@ -5,7 +5,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.simulation import handover_checks
-from tests.simulation.loader import load
+from tests.simulation.loader import ROOT, load
 
 HANDOVER, UNCERTAIN = "leader/model/handover.py", "leader/missed_runs/gaps.py"
 DRAINS = "leader/election/rules/drains.py"
@@ -50,6 +50,11 @@ MUTANTS = (
 def test_handover_check_passes_on_the_real_code(check: str) -> None:
     """Each check's docstring states its promise."""
     getattr(handover_checks, check)()
+
+
+def test_every_mutant_still_matches_the_source() -> None:
+    """A stale mutant is noticed without the slow tests."""
+    assert [m.old for m in MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1] == []
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.old.strip())
