@@ -9,6 +9,7 @@ from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
 from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.logged_jobs import finish_job, guarded_job
 from tests.support.polling import until
 from tests.support.processes import ProcessResult
 
@@ -40,6 +41,12 @@ def cluster(release: Release) -> Iterator[Cluster]:
         yield cluster
 
 
+def print_secret(node: Node, job: str) -> None:
+    """Run a job that prints to a pipe, as under cron. Output that goes to a file is not logged."""
+    with guarded_job(node, job, f"echo {SECRET}") as guard:
+        assert finish_job(guard) == ProcessResult(0, f"{SECRET}\n")
+
+
 def listed_runs(node: Node) -> set[tuple[str, str, str]]:
     """Return the job, node and state of each run in the node's log."""
     runs = json.loads(output_of(node, "job", "runs", "--json"))["runs"]
@@ -65,7 +72,7 @@ def test_other_version_lists_reads_and_deletes_a_runs_output(cluster: Cluster, n
     cluster.nodes["old"].reload()
     hand_over(cluster, writer)
     until(cluster.all_listen, "both nodes are subscribed to all servers")
-    output_of(writer, "once", "report", "-c", f"echo {SECRET} >&2")
+    print_secret(writer, "report")
     until(lambda: listed_runs(reader) == {("report", writer.name, "done")}, "the run is listed")
     until(lambda: last_output(reader, "report").output == f"{SECRET}\n", "its output can be read")
     output_of(reader, "job", "logs", "report", "--delete")
@@ -83,7 +90,7 @@ def test_upgrade_stores_no_output_of_a_successful_run(cluster: Cluster) -> None:
     node.start()
     until(node.leads, "the upgraded node leads")
     new.start()
-    output_of(node, "once", "after", "-c", f"echo {SECRET} >&2")
+    print_secret(node, "after")
     expected = {("before", "old", "done"), ("after", "old", "done")}
     until(lambda: listed_runs(node) == listed_runs(new) == expected, "both nodes list both runs")
     assert_refused(last_output(new, "after"), "log_output")

@@ -157,6 +157,14 @@ def unsliced_status_s(agent: Agent) -> float:
     return time.thread_time() - started_s
 
 
+def copy_switch_to_each_job(agent: Agent) -> None:
+    """Store `disable --all` as version 0.7 does. The next change of all jobs must visit each copy."""
+    history, now_ms = agent.job_service.history, wall_ms()
+    for key in history.jobs():
+        history.disabled_jobs.put(key, history.disabled_jobs.switch_at(now_ms), now_ms)
+    assert history.disables.pinned_count == MAX_JOBS
+
+
 async def test_no_route_or_periodic_check_blocks_the_event_loop(
     meter: LoopCpuMeter, monkeypatch: pytest.MonkeyPatch, figures: Callable[[str], None]
 ) -> None:
@@ -213,10 +221,7 @@ async def test_no_route_or_periodic_check_blocks_the_event_loop(
                 assert f">{MAX_JOBS} failing<".encode() in (await check("GET", "/"))[0][1]
 
             assert (await check("POST", "/v1/all-jobs/disable"))[0][0] == 200
-            history, now_ms = agent.job_service.history, wall_ms()
-            for key in history.jobs():  # version 0.7 stores these copies, which the next change must visit
-                history.disabled_jobs.put(key, history.disabled_jobs.switch_at(now_ms), now_ms)
-            assert history.disables.pinned_count == MAX_JOBS
+            copy_switch_to_each_job(agent)
 
             # Some of these end the leadership, so they come last.
             for target in sorted(targets("POST"), key=lambda target: JOB not in target):
