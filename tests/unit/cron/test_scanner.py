@@ -181,6 +181,13 @@ def test_special_files_are_skipped_and_unreadable_ones_reported(tree: CrontabTre
     assert scan(tree).scan_errors == (CrontabIssue("unreadable", "/etc/cron.d/loop"),)
 
 
+def test_unreadable_file_is_no_scan_error_if_cron_ignores_its_name(tree: CrontabTree) -> None:
+    """Cron runs no job from such a file, so the inventory lacks none."""
+    for name in ("loop", "loop.2026-01-14"):
+        (tree.root / "etc/cron.d" / name).symlink_to(name)
+    assert scan(tree).scan_errors == (CrontabIssue("unreadable", "/etc/cron.d/loop"),)
+
+
 def test_exceeding_line_limit_makes_inventory_incomplete(tree: CrontabTree) -> None:
     """The error names the first line that is left out."""
     tree.write(SHELL + "".join(f"@daily root j{n}\n" for n in range(MAX_LINES + 1)))
