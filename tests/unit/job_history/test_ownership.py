@@ -19,6 +19,7 @@ from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import JobCrontabLineView, JobDisableRecord, JobStatus
 from leader.model.runs import RunRecord, RunState
 from tests.support.fake_job_history import InMemoryRecords, history_in_memory
+from tests.virtual.harness.mutants import matches_source, mutated
 
 KEY = "report", "default"
 RUN = RunRecord(KEY[0], "first", RunState.RUNNING, "a", KEY[1], 1, 1000)
@@ -73,15 +74,40 @@ async def test_run_is_owned_only_if_one_user_made_all_claims_and_connections(cli
     assert not control.stop_requests
 
 
-async def test_owners_stop_reaches_no_other_guard_with_the_same_run_id():
-    """One guard runs another job, and the other one connects later as root."""
+def guards_reached_by_owners_stop() -> list[tuple[str, str]]:
+    """Stop Ann's run, whose ID two other guards use too. Return each event with the guard that got it."""
     control, events = JobRunControl(history_in_memory()), []
-    control.subscribe(replace(RUN, job="other"), events.append)
+
+    def connect(guard: str, run: RunRecord) -> None:
+        control.subscribe(run, lambda message: events.append((guard, message["event"])))
+
     control.note_client(KEY, RUN.nonce, ANN, is_claim=True)
+    connect("own", RUN)
+    connect("other job", replace(RUN, job="other"))
     assert control.stop_own_run(KEY, ENTRY, ANN)
     control.note_client(KEY, RUN.nonce, ROOT, is_claim=False)
-    control.subscribe(RUN, events.append)
-    assert events == []
+    connect("root", RUN)
+    return events
+
+
+async def test_owners_stop_reaches_its_guard_and_no_other_with_the_same_run_id():
+    """One other guard runs another job, and one connects later as root."""
+    assert guards_reached_by_owners_stop() == [("own", "stop")]
+
+
+UNSENT_STOP = "leader/job_history/run_control.py", "self._send((key, run.nonce), STOP_EVENT)", "pass"
+
+
+@pytest.mark.slow
+async def test_owners_stop_check_detects_a_mutant_that_tells_no_guard():
+    """The mutant still accepts the request."""
+    with mutated(*UNSENT_STOP):
+        assert guards_reached_by_owners_stop() == []
+
+
+def test_mutation_still_matches_the_source():
+    """It must follow a rename."""
+    assert matches_source(*UNSENT_STOP)
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])

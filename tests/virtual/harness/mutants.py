@@ -30,6 +30,11 @@ def mutated(file: str, old: str, new: str) -> Iterator[None]:
         clear_cache()
 
 
+def matches_source(file: str, old: str, _new: str) -> bool:
+    """Return whether the text that a mutant replaces occurs exactly once in its file."""
+    return (PROJECT / file).read_text().count(old) == 1
+
+
 def _functions(scope: ast.Module | ast.ClassDef, prefix: str = "") -> Iterator[tuple[str, str]]:
     for node in scope.body:
         if isinstance(node, ast.ClassDef):
