@@ -10,8 +10,12 @@ from leader.base.immutable import immutable
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, CrontabInventory, GuardedCrontabLine, LineKey
 from leader.model.runs import JobKey
 
-BEFORE_CLOCK_STEP_MS = 5 * MINUTE_MS
-"""A step cannot affect earlier runs. This only covers calls that were still under way."""
+BEFORE_CLOCK_STEP_MS = MINUTE_MS
+"""A step affects an earlier run only if its call is still under way, and so gets the new time.
+
+A call can be 45 s late, and the step is noticed within seconds. A longer margin would hide missed runs,
+because they are checked only two minutes after their time.
+"""
 MIN_LARGE_STEP_MS = 45_000
 """Smaller steps skip no minute of cron's, and leave a call within the gap of its scheduled time."""
 MAX_SCAN_DELAY_MS = 10_000
@@ -38,7 +42,7 @@ class NodeCronStatus:
     settings_digest: str = ""
     """The digest of its `[jobs]` settings."""
     clock_step_start_ms: int = 0
-    """The earliest time that the latest clock steps jumped from or to. Older agents omit it, so it is 0."""
+    """The latest steps affect the runs from `BEFORE_CLOCK_STEP_MS` before this. It is 0 for older agents."""
     any_step_ms: int | None = None
     """When its clock was last stepped, by any amount. Other nodes do not read this field or the next."""
     small_steps_ms: int = 0
@@ -51,7 +55,9 @@ class NodeCronStatus:
             total_ms += self.small_steps_ms
         if total_ms < MIN_LARGE_STEP_MS:
             return replace(self, any_step_ms=to_ms, small_steps_ms=total_ms)
-        start_ms = min(from_ms, to_ms)
+        # Readers subtract the margin for calls that were under way, which applies only to the old time.
+        # After a step back from 02:08:00 to 02:06:20, the run of 02:06 is long past and is not repeated.
+        start_ms = min(from_ms, to_ms + BEFORE_CLOCK_STEP_MS)
         if self.clock_stepped_ms is not None and start_ms <= self.clock_stepped_ms + CLOCK_CHANGE_MARGIN_MS:
             start_ms = min(start_ms, self.clock_step_start_ms)  # the previous step still casts doubt
         return replace(

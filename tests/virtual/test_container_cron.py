@@ -1,12 +1,13 @@
 """The timetable of `leader cron` drives whole agents, guards and launchers through random faults."""
 
 from collections import Counter
+from math import inf
 from random import Random
 
 import pytest
 
 from leader.cli import scan
-from leader.model.node_cron import NodeCronStatus
+from tests.virtual.harness.mutants import matches_source, mutated
 from tests.virtual.harness.process import sleep
 from tests.virtual.harness.replicas import start_replica
 
@@ -22,6 +23,8 @@ ZONES = {
     "<+01>-1<+02>,J200,J14/0:58": 60,
 }
 """The UTC offset of each zone during the test, in minutes."""
+LARGE_STEP_S = 45
+"""The manual says that no run is surely due for hours after such a clock step, nor one that it skips."""
 
 
 class Replicas:
@@ -31,7 +34,7 @@ class Replicas:
         self._cluster, self._zone, self._random = cluster, zone, random
         self.due_ms = {f"job{n:02}": cluster.wall_ns_at(f"02:{n}") // 10**6 for n in range(MINUTES)}
         self._count = self._clock_offset_s = 0
-        self.clock_steps = NodeCronStatus()
+        self._surely_due_until_ms = inf
         lines = []
         for number, job in enumerate(self.due_ms):
             hour, minute = divmod((FIRST_MINUTE + number + ZONES[zone]) % 1440, 60)
@@ -72,11 +75,12 @@ class Replicas:
         for process in processes:
             process.resume()
 
-    def step_clocks(self) -> None:
-        """Step the host's clock, as NTP would."""
-        seconds = self._random.choice([-100, -20, -12, 12, 20, 20, 100])
-        from_ms = self._cluster.wall_ms() + self._clock_offset_s * 1000
-        self.clock_steps = self.clock_steps.with_clock_step(from_ms, from_ms + seconds * 1000)
+    def step_clocks(self, seconds: int = 0) -> None:
+        """Step the host's clock, as NTP would. The default is a random step."""
+        seconds = seconds or self._random.choice([-100, -20, -12, 12, 20, 20, 100])
+        if abs(seconds) >= LARGE_STEP_S:
+            from_ms = self._cluster.wall_ms() + self._clock_offset_s * 1000
+            self._surely_due_until_ms = min(self._surely_due_until_ms, from_ms, from_ms + seconds * 1000)
         self._clock_offset_s += seconds
         for machine in self._cluster.machines:
             machine.step_clock(seconds)
@@ -87,10 +91,10 @@ class Replicas:
         assert [start.tick_ms for start in starts] in ([], [due_ms]), f"{job} started at {starts}"
         if starts:
             return "started"
-        if any(job in notification.jobs for notification in self._cluster.alerts.received):
+        lines = (line for sent in self._cluster.alerts.received for line in sent.text.splitlines())
+        if any(line.startswith((f"{job} was missed", f"{job} was interrupted")) for line in lines):
             return "reported"
-        # The manual's definition of "surely due" leaves out the time around steps of 45 s or more.
-        return "lost" if self.clock_steps.periods_without_clock_step(due_ms - 1, due_ms) else "not surely due"
+        return "lost" if due_ms < self._surely_due_until_ms else "not surely due"
 
 
 @pytest.mark.parametrize(
@@ -128,3 +132,35 @@ def test_runs_missed_without_replicas_are_handled_within_four_minutes(cluster, m
     replicas.start()
     cluster.wait(minutes=4)
     assert (replicas.outcome("job00"), replicas.outcome("job01")) == ("reported", "started")
+
+
+def miss_a_run_after_a_small_clock_step(cluster) -> str:
+    """Freeze the schedulers while the first job is due, and return its outcome."""
+    replicas = Replicas(cluster, "UTC", Random(0))
+    cluster.wait_until("01:59")
+    replicas.step_clocks(20)
+    for machine in cluster.machines:
+        machine.cron.process.freeze()
+    cluster.wait_until("02:05")
+    return replicas.outcome("job00")
+
+
+EVERY_STEP_IS_LARGE = "leader/model/node_cron.py", "if total_ms < MIN_LARGE_STEP_MS:", "if False:"
+
+
+@pytest.mark.slow
+def test_run_missed_after_a_small_clock_step_is_reported(cluster):
+    """It is still surely due."""
+    assert miss_a_run_after_a_small_clock_step(cluster) == "reported"
+
+
+@pytest.mark.slow
+def test_outcome_detects_a_mutant_that_doubts_a_surely_due_run(cluster):
+    """The manual decides which runs are surely due, whatever the agents believe."""
+    with mutated(*EVERY_STEP_IS_LARGE):
+        assert miss_a_run_after_a_small_clock_step(cluster) == "lost"
+
+
+def test_mutation_still_matches_the_source():
+    """It must follow a rename."""
+    assert matches_source(*EVERY_STEP_IS_LARGE)

@@ -107,6 +107,16 @@ def test_clock_step_excludes_only_nearby_runs(steps: list[tuple[float, float]], 
     assert [at // HOUR_MS for at in due] == [hour for hour in range(1, 25) if hour not in doubtful_hours]
 
 
+@pytest.mark.parametrize(
+    ("from_s", "to_s", "is_due"),
+    [(60, 160, True), (59, 159, False), (120, 20, True), (120, -1, False), (59, 9, False)],
+)
+def test_run_before_a_clock_step_stays_due_unless_its_call_may_be_affected(from_s, to_s, is_due) -> None:
+    """The times count from the run. Its call may take a minute, and a step back may repeat its time."""
+    status = NodeCronStatus().with_clock_step(DAY_MS + from_s * 1000, DAY_MS + to_s * 1000)
+    assert bool(status.periods_without_clock_step(DAY_MS - 1, DAY_MS)) == is_due
+
+
 def test_crontab_change_delays_surely_due_only_for_new_lines() -> None:
     """Frequent changes to other lines do not hide a missed run."""
     node = NODE.updated(
