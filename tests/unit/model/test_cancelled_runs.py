@@ -1,4 +1,4 @@
-"""A manual run that Ctrl-C has ended, in a job's history."""
+"""A manual run that Ctrl-C has ended, or a cancelled wait, in a job's history."""
 
 from dataclasses import replace
 
@@ -8,7 +8,8 @@ from leader.alerts.resolution import find_resolution
 from leader.job_history.records import HISTORY_SCHEMA
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.problems.model import Problem
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
+from leader.problems.model import AlertResolution, Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 
 EMPTY = JobHistory(("backup", "default"))
@@ -63,3 +64,18 @@ def test_failure_that_cancelled_runs_have_trimmed_is_no_recovery() -> None:
         find_resolution(state, Problem("missed", "", election="default", job="backup", run="1", at_ms=60_000))
         is None
     )
+
+
+@pytest.mark.parametrize(
+    ("other", "resolution"),
+    [(run_at(5, "done"), AlertResolution.RECOVERED), (run_at(5, "running"), None), (run_at(1, "done"), None)],
+)
+def test_interrupted_wait_recovers_with_a_rerun_that_succeeded_before_its_cancellation(
+    other: JobHistoryEntry, resolution: AlertResolution | None
+) -> None:
+    """The wait begins in minute 2. Its silent node returns and cancels it in minute 7."""
+    wait = run_at(2, "stopped", CANCELLED_WAIT_CODE)._replace(duration_ms=300_000)
+    job = EMPTY.with_runs([wait, other])
+    state = replace(AlertCluster([CronEntry("backup", 1)]).state("a"), jobs={job.key: job})
+    problem = Problem("interrupted", "", election="default", job="backup", run=wait.nonce, at_ms=180_000)
+    assert find_resolution(state, problem) is resolution
