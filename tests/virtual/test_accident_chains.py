@@ -5,12 +5,15 @@
 
 import pytest
 
-from leader.base.durations import MINUTE_MS, SECOND_MS
+from leader.base.durations import MINUTE_MS
+from tests.virtual.accidents.calls import guards
 from tests.virtual.accidents.chain_checker import ChainChecker, ChainRule
-from tests.virtual.accidents.chain_tables import CHAIN_ROWS, STRIKE_TIMES, ChainRow
-from tests.virtual.accidents.chain_workload import CRONTAB, DAILY_JOBS, DURATIONS_S, PARENTS, guards
+from tests.virtual.accidents.chain_play import play_chain_row, repair_and_judge_reports
+from tests.virtual.accidents.chain_tables import CHAIN_ROWS
+from tests.virtual.accidents.chain_workload import CRONTAB, DAILY_JOBS, JOBS
 from tests.virtual.accidents.summaries import misleading_summaries
-from tests.virtual.harness.mutants import mutated
+from tests.virtual.accidents.violations import Rule
+from tests.virtual.harness.mutants import matches_source, mutated
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -21,37 +24,6 @@ QUICK_CASES = (
     "failed_parent:holding",
     "hung_parent:holding",
 )
-MAX_AFTERMATH_MINUTES = 8
-
-
-def play(cluster, row: ChainRow, timing: str) -> ChainChecker:
-    """Play a row, and wait until the jobs have come to rest."""
-    cluster.start(CRONTAB, launcher=True)
-    for parent in PARENTS.values():  # these successes stand for yesterday's
-        cluster.leader().output_of(f"leader job run {parent}")
-    for job, duration_s in DURATIONS_S.items():
-        cluster.job(job).duration_s = duration_s
-    checker, dump = ChainChecker(cluster), cluster.job("dump")
-    dump.duration_s, dump.exit_code = row.dump_s, row.dump_exit_code
-    cluster.wait_until(STRIKE_TIMES[timing])
-    dump.duration_s, dump.exit_code = 30, 0
-    for seconds in row.play(cluster, cluster.leader()):
-        checker.observe()
-        cluster.wait(seconds=seconds)
-    checker.observe()
-    _wait_for_rest(cluster)
-    return checker
-
-
-def _wait_for_rest(cluster) -> None:
-    """Wait until no daily job was active for 100 s, which is time for a further late start or an alert."""
-    repaired_ms = cluster.wall_ms()
-    for _ in range(MAX_AFTERMATH_MINUTES):
-        # At this second, a run of `index` that did not have to wait is over.
-        cluster.wait(seconds=(MINUTE_MS - (cluster.wall_ms() - 45 * SECOND_MS) % MINUTE_MS) / SECOND_MS)
-        active_ms = max(repaired_ms, *(guard.ended_ms for guard in guards(cluster, DAILY_JOBS)))
-        if cluster.wall_ms() - active_ms > 100 * SECOND_MS:
-            return
 
 
 def cases():
@@ -65,18 +37,23 @@ def cases():
 @pytest.mark.parametrize(("row", "timing"), list(cases()))
 def test_accident_breaks_no_promise_of_chains_and_locks(cluster, row, timing):
     """Afterwards no run waits, and the lock can be taken."""
-    checker = play(cluster, row, timing)
-    findings = checker.findings(row.disabled)
+    checker, reports = play_chain_row(cluster, row, timing)
+    findings = checker.findings(row.cancelled)
     assert {finding.kind for finding in findings} == set(row.limits), findings
     assert {job for job in DAILY_JOBS if not checker.successes(job)} == set(row.lost)
-    assert [guard.argv for guard in guards(cluster) if guard.is_running] == []
+    assert [guard.argv for guard in guards(cluster, JOBS) if guard.is_running] == []
     assert cluster.wall_ms() - checker.successes("index")[-1].at_ms < 2 * MINUTE_MS
+    violations = repair_and_judge_reports(cluster, row, reports)
+    assert sorted((it.rule, it.subject) for it in violations) == sorted(row.known_faults), violations
     assert list(misleading_summaries(cluster.alerts.received)) == []
-    if row.is_quiet:
-        cluster.alerts.expect()
 
 
 WAITING = "leader/job_history/waiting"
+ALARM_READS_AS_RECOVERY = (
+    "leader/alerts/messages.py",
+    "        return outcome\n",
+    "        return f'{problem.job} has recovered'\n",
+)
 MUTANTS = {
     "lock_is_local_to_a_node": (
         ChainRule.LOCK_OVERLAP,
@@ -127,6 +104,15 @@ MUTANTS = {
         "Obstacle(reason, StopCause.DEPENDENCY, name)",
         "Obstacle(reason, StopCause.CANCELLED, name)",
     ),
+    "lost_run_is_reported_only_as_slow": (
+        ChainRule.UNREPORTED_LOSS,
+        "hung_parent:holding",
+        "leader/problems/job_problems.py",
+        "return run.is_failure and ",
+        "return run.is_failure and run.state != RunState.STOPPED and ",
+    ),
+    "loss_reads_as_recovery": (ChainRule.UNREPORTED_LOSS, "failed_parent:holding", *ALARM_READS_AS_RECOVERY),
+    "wait_reads_as_recovery": (ChainRule.UNREPORTED_WAIT, "hung_parent:holding", *ALARM_READS_AS_RECOVERY),
     "catch_up_implies_rerun": (
         ChainRule.REPEATED,
         "rebooted_leader:holding",
@@ -160,5 +146,102 @@ def test_chain_checker_detects_a_mutant(cluster, name):
     row_name, timing = case.split(":")
     row = CHAIN_ROWS[row_name]
     with mutated(*mutant):
-        findings = play(cluster, row, timing).findings(row.disabled)
-    assert rule in {finding.kind for finding in findings}
+        checker, _ = play_chain_row(cluster, row, timing)
+    assert rule in {finding.kind for finding in checker.findings(row.cancelled)}
+
+
+@pytest.mark.slow
+def test_earlier_silence_does_not_excuse_a_mutant_that_repeats_a_run_too_soon(cluster):
+    """The node is silent for 130 s before the dump begins, and for only 100 s while it runs."""
+    _, _, *mutant = MUTANTS["rerun_does_not_wait_for_a_silent_node"]
+    cluster.job("dump").duration_s = 200
+    cluster.start(CRONTAB.replace("57 1 ", "59 1 "), launcher=True)
+    checker, node = ChainChecker(cluster), cluster.followers()[0]
+
+    def partition(seconds: int) -> None:
+        node.cut_links()
+        checker.observe()
+        cluster.wait(seconds=seconds)
+        node.repair_links()
+        checker.observe()
+
+    with mutated(*mutant):
+        partition(130)
+        cluster.wait_until("01:58:30")
+        cluster.leader().output_of(f"leader step-down --to {node}")
+        cluster.wait_until("01:59:45")
+        partition(100)
+    (repetition,) = (it.details for it in checker.findings() if it.kind is ChainRule.REPEATED)
+    assert repetition.startswith(f"dump at 01:59:01 on {node}, dump at ")
+
+
+NO_RECOVERIES = (
+    "leader/alerts/notification_policy.py",
+    "return None if last.is_final else",
+    "return None if last else",
+)
+REPORT_MUTANTS = {
+    "verdict_ignores_jobs": (
+        (Rule.OK_WITHOUT_JOBS, "web1"),
+        "failed_parent:holding",
+        "leader/agent/routes.py",
+        "report = _problems(agent, (yield from _job_problems(agent)))",
+        "report = _problems(agent, [])",
+    ),
+    "rerun_gets_no_recovery": ((Rule.NO_RECOVERY, "upload"), "killed_leader:queued", *NO_RECOVERIES),
+    "slow_run_gets_no_recovery": ((Rule.NO_RECOVERY, "dump is slow"), "hung_holder:before", *NO_RECOVERIES),
+    "run_is_slow_too_soon": (
+        (Rule.FALSE_ALARM, "dump is slow"),
+        "failed_parent:holding",
+        "leader/problems/slow_runs.py",
+        "return ticket.slow_after_ms or ",
+        "return ticket.slow_after_ms // 3 or ",
+    ),
+    "slow_run_is_reported_as_ended": (
+        (Rule.EARLY_RECOVERY, "dump has ended its slow run"),
+        "hung_parent:holding",
+        "leader/problems/slow_runs.py",
+        "if waited_ms else text",
+        'if waited_ms else f"{text}, and has ended its slow run"',
+    ),
+    "alarm_is_sent_at_every_check": (
+        (Rule.TOO_MANY_NOTIFICATIONS, "instead of 1"),
+        "failed_parent:holding",
+        "leader/alerts/notification_policy.py",
+        " and last.run != alert.problem.run and has_elapsed(REPEAT_MINUTES, last.at_ms, now_ms):",
+        ":",
+    ),
+    "warning_outlasts_a_clear": (
+        (Rule.NOT_OK_AFTER_REPAIR, "dump"),
+        "killed_guard:queued",
+        "leader/model/job_history.py",
+        " if run.ended_ms > self.cleared_ms or self._outlasts_stop(run))",
+        ")",
+    ),
+    "unstarted_run_is_logged_as_done": (
+        (Rule.WRONG_RUN_LOG, "upload lists a run that never started"),
+        "failed_parent:holding",
+        "leader/run_log/logged_run.py",
+        "state=str(run.state),",
+        "state=str(run.state).replace('stopped', 'done'),",
+    ),
+}
+"""A rule of `checker.py` with words of its violation, an accident, and a bug that causes that violation."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", REPORT_MUTANTS)
+def test_chain_report_checker_detects_a_mutant(cluster, name):
+    """The jobs run as they should, and only what is reported about them is wrong."""
+    (rule, words), case, *mutant = REPORT_MUTANTS[name]
+    row_name, timing = case.split(":")
+    row = CHAIN_ROWS[row_name]
+    with mutated(*mutant):
+        _, reports = play_chain_row(cluster, row, timing)
+        violations = repair_and_judge_reports(cluster, row, reports)
+    assert any(it.rule is rule and words in it.subject for it in violations), violations
+
+
+def test_every_mutation_still_matches_the_source():
+    """They must follow a rename."""
+    assert [name for name, row in (MUTANTS | REPORT_MUTANTS).items() if not matches_source(*row[2:])] == []

@@ -10,9 +10,10 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base.durations import MINUTE_MS
-from tests.virtual.accidents.checker import PromiseChecker, Rule, Violation
+from tests.virtual.accidents.checker import PromiseChecker
 from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.truth import NotificationChecker
+from tests.virtual.accidents.violations import Rule, Violation
 from tests.virtual.accidents.workload import CRONTAB, SYNC_DURATION_S
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.processes import PROJECT
 from tests.virtual.accidents.chain_checker import ChainLimit
-from tests.virtual.accidents.checker import Limit, Rule
+from tests.virtual.accidents.checker import Limit
 from tests.virtual.accidents.play import (
     TIMINGS,
     Timing,
@@ -25,7 +25,8 @@ from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.service_tables import SERVICE_ROWS, SERVICE_SETUPS
 from tests.virtual.accidents.summaries import misleading_summaries
 from tests.virtual.accidents.tables import ACCIDENTS, ROUTINES, Target
-from tests.virtual.harness.mutants import mutated
+from tests.virtual.accidents.violations import Rule
+from tests.virtual.harness.mutants import matches_source, mutated
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -176,11 +177,18 @@ def _break_on_the_leader(cluster, _repair):
     cluster.daemon().broken_on = {cluster.leader()}
 
 
+EARLY_SERVICE_RECOVERY = (
+    "leader/alerts/messages.py",
+    "if resolution is None or not (",
+    "if problem.job and not (",
+)
+
+
 @pytest.mark.slow
-def test_service_row_detects_a_recovery_before_the_repair(cluster):
+def test_service_row_detects_a_mutant_that_recovers_before_the_repair(cluster):
     """The mutant words an open alert as one that has ended."""
     row = SERVICE_ROWS["fails_everywhere"]
-    with mutated("leader/alerts/messages.py", "if resolution is None or not (", "if problem.job and not ("):
+    with mutated(*EARLY_SERVICE_RECOVERY):
         faults = play_service_row(cluster, row, SERVICE_SETUPS["plain"], TIMINGS["short"])
     assert any("before the repair" in text for text in faults), faults
 
@@ -304,6 +312,12 @@ def test_checker_detects_a_mutant(cluster, row):
     with mutated(*mutant):
         violations = play_accidents(cluster, {accident: Target(target)}, TIMINGS[timing])
     assert rule in {violation.rule for violation in violations}
+
+
+def test_every_mutation_still_matches_the_source():
+    """They must follow a rename."""
+    mutants = [*SERVICE_MUTANTS.values(), EARLY_SERVICE_RECOVERY, *(row[2:] for row in MUTANTS)]
+    assert [mutant for mutant in mutants if not matches_source(*mutant)] == []
 
 
 @pytest.mark.parametrize("limit", [*Limit, *ChainLimit], ids=lambda limit: limit.name)

@@ -2,9 +2,11 @@
 
 1. The commands that share a lock never overlap.
 2. No command starts before its parent's command has succeeded.
-3. A run that waits for too long is reported. So is one that never succeeds, unless its job was disabled.
+3. A run that waits for too long is reported. So is one that never succeeds, unless an operator
+   disabled or stopped its job.
 4. A run starts twice only if it has `LEADER_RERUN` and its command was killed, and never three times.
 
+`chain_reports.py` checks the displays, the truth of the alerts, and the run logs.
 Every exception is a hole in a promise, so it quotes its line of `promises.md`.
 """
 
@@ -15,6 +17,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.accidents.calls import guard_calls
 from tests.virtual.accidents.chain_workload import (
     DAILY_JOBS,
     JOBS,
@@ -22,8 +25,8 @@ from tests.virtual.accidents.chain_workload import (
     PARENTS,
     REPEATABLE_JOBS,
     SLOW_AFTER_MS,
-    guards,
 )
+from tests.virtual.accidents.notifications import AlarmLog
 from tests.virtual.harness.shell import Start
 
 LEASE_MS = 10 * SECOND_MS
@@ -72,12 +75,12 @@ class ChainChecker:
         nodes = {machine.name for machine in self._cluster.machines if _is_connected(machine)}
         self._connected_nodes.append((self._cluster.wall_ms(), nodes))
 
-    def findings(self, disabled_jobs: tuple[str, ...] = ()) -> list[Finding]:
+    def findings(self, cancelled_jobs: tuple[str, ...] = ()) -> list[Finding]:
         return [
             *self._lock_overlaps(),
             *self._early_starts(),
             *self._unreported_waits(),
-            *self._unreported_losses(disabled_jobs),
+            *self._unreported_losses(cancelled_jobs),
             *self._repeated_runs(),
         ]
 
@@ -89,10 +92,14 @@ class ChainChecker:
     def _starts(self, job: str) -> list[Start]:
         return [start for start in self._cluster.job(job).starts if start.at_ms >= self._began_ms]
 
-    def _is_reported(self, job: str, since_ms: int, until_ms: int) -> bool:
-        return any(
-            job in it.jobs and since_ms <= it.at_ms <= until_ms for it in self._cluster.alerts.received
-        )
+    def _is_wait_reported(self, job: str, node: str, since_ms: int, until_ms: int) -> bool:
+        """Return whether an alarm called a waiting run slow, or interrupted because its node is silent.
+
+        A job has only one alarm about slow runs. If a run waits for its predecessor, they share that alarm.
+        """
+        alarms = f"{job} is slow on {node}", f"{job} was interrupted on {node} while it waited"
+        sent = (it for it in self._cluster.alerts.received if since_ms <= it.at_ms <= until_ms)
+        return any(line.startswith(alarms) for it in sent for line in it.text.splitlines())
 
     def _silences(self, node: str, observer: str) -> Iterator[range]:
         """Yield the periods in which only `observer` had a majority. An outage of both excuses nothing."""
@@ -123,19 +130,18 @@ class ChainChecker:
 
     def _unreported_waits(self) -> Iterator[Finding]:
         for job in JOBS:
-            for guard in guards(self._cluster, [job]):
-                starts_ms = [it.at_ms for it in self._starts(job) if it.process.descends_from(guard)]
-                waited_until_ms = min(*starts_ms, guard.ended_ms, self._cluster.wall_ms())
-                deadline_ms = guard.started_ms + MAX_UNREPORTED_WAIT_MS
-                if waited_until_ms > deadline_ms and not self._is_reported(
-                    job, guard.started_ms, deadline_ms
-                ):
-                    yield Finding(ChainRule.UNREPORTED_WAIT, f"{job} on {guard.machine}")
+            for call in guard_calls(self._cluster, job):
+                called_ms = call.guard.started_ms
+                deadline_ms = called_ms + MAX_UNREPORTED_WAIT_MS
+                is_overdue = min(call.waited_until_ms, self._cluster.wall_ms()) > deadline_ms
+                if is_overdue and not self._is_wait_reported(job, call.node, called_ms, deadline_ms):
+                    yield Finding(ChainRule.UNREPORTED_WAIT, f"{job} on {call.node}")
 
-    def _unreported_losses(self, disabled_jobs: tuple[str, ...]) -> Iterator[Finding]:
+    def _unreported_losses(self, cancelled_jobs: tuple[str, ...]) -> Iterator[Finding]:
+        """Yield the lost runs without an open alarm. An alarm about a slow run reports no loss."""
+        reported = AlarmLog(self._cluster.alerts.received, JOBS).open_jobs
         for job in DAILY_JOBS:
-            is_lost = not self.successes(job) and job not in disabled_jobs
-            if is_lost and not self._is_reported(job, self._began_ms, self._cluster.wall_ms()):
+            if not (self.successes(job) or job in cancelled_jobs or job in reported):
                 yield Finding(ChainRule.UNREPORTED_LOSS, job)
 
     def _repeated_runs(self) -> Iterator[Finding]:
@@ -154,11 +160,12 @@ class ChainChecker:
             return ChainRule.REPEATED
         if first not in self._cluster.job(job).finished and first.process.ended_ms <= second.at_ms:
             return None
-        # The rerun may have waited for its lock until after the silence.
-        silences = (
-            it for it in self._silences(first.node, second.node) if it.start <= first.process.ended_ms
+        # The rerun must be called during the silence. It may then wait for its lock until after that.
+        (called_ms,) = (it.guard.started_ms for it in guard_calls(self._cluster, job) if it.start is second)
+        is_excused = any(
+            silence.start <= first.process.ended_ms and called_ms in silence[RERUN_SILENCE_MS:]
+            for silence in self._silences(first.node, second.node)
         )
-        is_excused = any(min(it.stop, second.at_ms) - it.start >= RERUN_SILENCE_MS for it in silences)
         return ChainLimit.SECOND_COPY if is_excused else ChainRule.REPEATED
 
 

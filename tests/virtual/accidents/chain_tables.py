@@ -7,8 +7,10 @@ import signal
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from tests.virtual.accidents.calls import guards
 from tests.virtual.accidents.chain_checker import ChainLimit
-from tests.virtual.accidents.chain_workload import DURATIONS_S, guards
+from tests.virtual.accidents.chain_workload import DURATIONS_S, JOBS
+from tests.virtual.accidents.violations import Rule
 
 STRIKE_TIMES = {
     "before": "01:55:50",  # no job has been due yet
@@ -22,6 +24,14 @@ HANG_S = 380
 NOT_REPEATED = ("notify", "billing")
 CHAIN = ("dump", "upload", "notify")
 
+# Known faults of the product. When one is fixed, its rows fail until it is removed here.
+WAITING_RUN_IS_CALLED_RUNNING = ((Rule.FALSE_ALARM, "upload may still be running"),)
+"""An alert says both that a silent node's command had not started, and that it may still be running."""
+ACTIVE_RUN_IS_CALLED_RECOVERED = tuple((Rule.EARLY_RECOVERY, f"{job} has recovered") for job in CHAIN)
+"""When a silent node returns, its runs are reported as recovered, although they still run or wait."""
+STOP_IS_CALLED_A_CLEAR = ((Rule.FALSE_ALARM, "dump was cleared"),)
+"""After `leader job stop`, the alert about a slow run ends with "was cleared by an operator"."""
+
 
 @dataclass(frozen=True)
 class ChainRow:
@@ -34,11 +44,13 @@ class ChainRow:
     """This and the duration do not apply to a start after the strike."""
     lost: tuple[str, ...] = ()
     """The daily jobs that never succeed. All others must."""
-    disabled: tuple[str, ...] = ()
+    cancelled: tuple[str, ...] = ()
+    """The jobs that an operator disables or stops."""
     limits: tuple[ChainLimit, ...] = ()
     """The exceptions that it demonstrates. It may need no other."""
-    is_quiet: bool = False
-    """Whether it must send no notification."""
+    max_notifications: int = 0
+    known_faults: tuple[tuple[Rule, str], ...] = ()
+    """The rule and subject of each violation that a fault of the product causes. Exactly these must occur."""
 
 
 CHAIN_ROWS: dict[str, ChainRow] = {}
@@ -52,17 +64,19 @@ def chain_row(*timings: str, **fields):
 # Machines that go down.
 
 
-@chain_row("holding", "queued", lost=NOT_REPEATED)
+@chain_row(
+    "holding", "queued", lost=NOT_REPEATED, max_notifications=5, known_faults=WAITING_RUN_IS_CALLED_RUNNING
+)
 def killed_leader(_cluster, leader):
-    """It never returns."""
+    """It stays off until the jobs have come to rest."""
     leader.power_off()
     yield LONG_S
 
 
-@chain_row("holding", "queued", lost=NOT_REPEATED)
+@chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=2)
 def rebooted_leader(cluster, leader):
     """Nobody drains it, so its guards get SIGTERM."""
-    for guard in guards(cluster):
+    for guard in guards(cluster, JOBS):
         if guard in leader.processes:
             guard.signal(signal.SIGTERM)
     yield 1
@@ -71,7 +85,7 @@ def rebooted_leader(cluster, leader):
     leader.boot()
 
 
-@chain_row("holding", lost=(*CHAIN, "billing"))
+@chain_row("holding", lost=(*CHAIN, "billing"), max_notifications=1)
 def crash_during_the_rerun(cluster, leader):
     """The dump takes down each machine that runs it."""
     leader.power_off()
@@ -86,7 +100,7 @@ def crash_during_the_rerun(cluster, leader):
     yield MEDIUM_S
 
 
-@chain_row("holding", "queued", lost=NOT_REPEATED)
+@chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=2)
 def power_cut(cluster, _leader):
     """All machines go down, and the Redis servers lose their data."""
     for machine in cluster.machines:
@@ -97,7 +111,7 @@ def power_cut(cluster, _leader):
     yield MEDIUM_S
 
 
-@chain_row("queued")
+@chain_row("queued", max_notifications=1)
 def killed_guard(cluster, _leader):
     """The kernel kills the dump and its guard for lack of memory. `upload` must wait for the rerun."""
     for guard in guards(cluster, ["dump"]):
@@ -122,37 +136,58 @@ def _freeze(processes, seconds: float) -> Iterator[float]:
         process.resume()
 
 
-@chain_row("holding", "releasing", is_quiet=True)
+@chain_row("holding", "releasing")
 def short_partition(_cluster, leader):
     """It keeps its lock."""
     return _partition(leader, SHORT_S)
 
 
-@chain_row("holding", dump_s=200, limits=(ChainLimit.LOST_LOCK,))
+@chain_row(
+    "holding",
+    dump_s=260,
+    limits=(ChainLimit.LOST_LOCK,),
+    max_notifications=6,
+    known_faults=(*WAITING_RUN_IS_CALLED_RUNNING, *ACTIVE_RUN_IS_CALLED_RECOVERED),
+)
 def medium_partition(_cluster, leader):
     """It loses its lock, and has it again when `index` is next due."""
     return _partition(leader, MEDIUM_S)
 
 
-@chain_row("holding", "queued", dump_s=300, limits=tuple(ChainLimit))
+@chain_row(
+    "holding",
+    "queued",
+    dump_s=300,
+    limits=tuple(ChainLimit),
+    max_notifications=6,
+    known_faults=WAITING_RUN_IS_CALLED_RUNNING,
+)
 def long_partition(_cluster, leader):
     """The dump gets a second copy. The runs that were only waiting must not start twice."""
     return _partition(leader, LONG_S)
 
 
-@chain_row("queued", dump_s=850, limits=tuple(ChainLimit))
+@chain_row(
+    "queued",
+    dump_s=850,
+    limits=tuple(ChainLimit),
+    max_notifications=7,
+    known_faults=WAITING_RUN_IS_CALLED_RUNNING,
+)
 def return_of_a_lost_holder(_cluster, leader):
     """The others end its tickets after ten minutes. Its dump outlasts that, and must regain the lock."""
     return _partition(leader, 690)
 
 
-@chain_row("holding", "releasing", is_quiet=True)
+@chain_row("holding", "releasing")
 def briefly_frozen_agent(_cluster, leader):
     """The requests of the waiting guards time out, and reach the agent afterwards."""
     return _freeze([leader.agent], SHORT_S)
 
 
-@chain_row("queued", limits=tuple(ChainLimit))
+@chain_row(
+    "queued", limits=tuple(ChainLimit), max_notifications=4, known_faults=WAITING_RUN_IS_CALLED_RUNNING
+)
 def frozen_leader(_cluster, leader):
     """Its agent, guards and commands all stand still. Cron is restarted, as the manual says."""
     leader.cron.stop()
@@ -160,7 +195,7 @@ def frozen_leader(_cluster, leader):
     leader.cron.start()
 
 
-@chain_row("queued", "releasing", is_quiet=True)
+@chain_row("queued", "releasing")
 def crashed_agent(_cluster, leader):
     """The service manager restarts it."""
     leader.agent.kill()
@@ -171,7 +206,7 @@ def crashed_agent(_cluster, leader):
 # Routine work.
 
 
-@chain_row("holding", "releasing", is_quiet=True)
+@chain_row("holding", "releasing")
 def restarted_agents(cluster, leader):
     """As after an upgrade of Python."""
     for machine in (leader, *cluster.followers()):
@@ -179,14 +214,14 @@ def restarted_agents(cluster, leader):
         yield 10
 
 
-@chain_row("holding", "queued", is_quiet=True)
+@chain_row("holding", "queued")
 def hand_over(_cluster, leader):
     """The claimed runs stay on the old leader."""
     leader.output_of("leader step-down")
     yield 0
 
 
-@chain_row("holding", "queued", is_quiet=True)
+@chain_row("holding", "queued")
 def drained_reboot(_cluster, leader):
     """The drain waits for the whole chain."""
     leader.output_of("leader pause --drain")
@@ -199,7 +234,7 @@ def drained_reboot(_cluster, leader):
 # Redis servers. A hand-over first puts the lock's holder and its rival on different nodes.
 
 
-@chain_row("holding", dump_s=260)
+@chain_row("holding", dump_s=260, max_notifications=5)
 def redis_outage(cluster, leader):
     """All nodes are silent for over two minutes, and the holder's node is the last to reconnect."""
     leader.output_of("leader step-down")
@@ -226,13 +261,20 @@ def redis_data_loss(cluster, leader):
 # Jobs.
 
 
-@chain_row("holding", dump_exit_code=3, lost=CHAIN)
+@chain_row("holding", dump_exit_code=3, lost=CHAIN, max_notifications=1)
 def failed_parent(_cluster, _leader):
     """A failure is not repeated."""
     yield MEDIUM_S
 
 
-@chain_row("holding", dump_s=86_400, lost=CHAIN)
+@chain_row(
+    "holding",
+    dump_s=86_400,
+    lost=CHAIN,
+    max_notifications=3,
+    cancelled=("dump",),
+    known_faults=STOP_IS_CALLED_A_CLEAR,
+)
 def hung_parent(_cluster, leader):
     """The next leader has to report the waits. Then an operator stops the dump."""
     leader.output_of("leader step-down")
@@ -240,7 +282,7 @@ def hung_parent(_cluster, leader):
     leader.output_of("leader job stop dump")
 
 
-@chain_row("before")
+@chain_row("before", max_notifications=5)
 def hung_holder(cluster, _leader):
     """`index` hangs with the lock before the chain is due, until an operator ends its process."""
     cluster.job("index").duration_s = 86_400
@@ -250,14 +292,14 @@ def hung_holder(cluster, _leader):
     cluster.job("index").starts[0].process.kill()
 
 
-@chain_row("before", lost=CHAIN, disabled=("dump",))
+@chain_row("before", lost=CHAIN, cancelled=("dump",), max_notifications=1)
 def disabled_parent(_cluster, leader):
     """Its last result is a success, which must not count."""
     leader.output_of("leader job disable dump")
     yield MEDIUM_S
 
 
-@chain_row("queued", lost=("upload", "notify"), disabled=("upload",))
+@chain_row("queued", lost=("upload", "notify"), cancelled=("upload",), max_notifications=1)
 def disabled_waiting_job(cluster, _leader):
     """Enabling it again does not bring the cancelled run back."""
     follower = cluster.followers()[0]

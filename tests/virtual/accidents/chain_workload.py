@@ -4,6 +4,7 @@ Without an accident, `dump` holds the lock from 01:57:01 to 01:58:41. Meanwhile 
 success, `notify` for that of `upload`, and the run of `index` at 01:58 for the lock.
 """
 
+from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS
 
 SLOW_AFTER_MINUTES = 3
@@ -23,12 +24,12 @@ JOBS = tuple(DURATIONS_S)
 
 # The same settings, as the administrator means them.
 DAILY_JOBS = ("dump", "upload", "notify", "billing")
+DAILY_TIME = "01:57"
 PARENTS = {"upload": "dump", "notify": "upload"}
 LOCK_HOLDERS = ("dump", "index")
 REPEATABLE_JOBS = ("dump", "upload")
 
 
-def guards(cluster, jobs=JOBS) -> list:
-    """Return the process of every call of these jobs, including those that have ended."""
-    prefixes = tuple(f"/usr/bin/leader-once -c LEADER_JOB={job} " for job in jobs)
-    return [it for it in cluster.loop.processes.values() if " ".join(it.argv).startswith(prefixes)]
+def is_due(job: str, minute: int) -> bool:
+    """Return whether a job is due in a minute, counted from the epoch."""
+    return utc_iso(minute * MINUTE_MS)[11:16] == DAILY_TIME if job in DAILY_JOBS else minute % 2 == 0

@@ -1,7 +1,7 @@
 """The product's promise, judged from outside: by the jobs that started, the alerts, and the displays.
 
 1. No guarded run starts twice.
-2. Each due run starts once and succeeds, or an alert names its job. After the repair, jobs start again.
+2. Each due run starts once and succeeds, or an alert covers it. After the repair, jobs start again.
 3. While jobs cannot start, alerts cannot be sent, or no node could take over, the verdict is not OK for
    longer than the documented delay, and no such job is shown as fine. A node is no spare if it is
    unhealthy, or paused without `--for`.
@@ -17,40 +17,22 @@ Every exception is a hole in the promise, so it quotes its line of `promises.md`
 import re
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import StrEnum
+from math import inf
 
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
-from tests.virtual.accidents.faults import Fault, FaultLog, is_candidate
+from tests.virtual.accidents.displays import DisplayChecker
+from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.notifications import ALERT_DELAY_MS, AlarmLog
 from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.truth import NotificationChecker
+from tests.virtual.accidents.violations import Rule, Violation
 from tests.virtual.accidents.workload import CANARY, IS_LEADER_JOB, JOBS, due_times_ms, last_due_ms
 
 MISSED_DELAY_MS = 2 * MINUTE_MS + 30 * SECOND_MS
 """A run that no node called is missed after two minutes, at the next of four checks per minute."""
-NO_SPARE_DELAY_MS = 10 * MINUTE_MS + 30 * SECOND_MS
 CANARY_ONLY = re.compile(rf"{CANARY} (failed|has recovered).*")
-
-
-class Rule(StrEnum):
-    """The ways to break the promise."""
-
-    REPEATED = "a guarded run started twice"
-    UNREPORTED = "no alert named a run that was lost, repeated or failed"
-    NOT_RESUMED = "jobs did not start after the repair"
-    OK_WITHOUT_JOBS = "the verdict was OK while jobs could not start"
-    JOB_SHOWN_FINE = "a job that could not start was shown as fine"
-    OK_WITHOUT_ALERTS = "alert delivery was shown as working while an alert was overdue"
-    OK_WITHOUT_SPARE = "the verdict was OK while no node could take over"
-    NO_RECOVERY = "an alarm got no recovery"
-    EXTRA_RECOVERY = "a recovery had no alarm"
-    FALSE_ALARM = "an alarm reported something that was not wrong"
-    EARLY_RECOVERY = "a recovery was sent before the repair"
-    TOO_MANY_NOTIFICATIONS = "more notifications were sent than the row allows"
-    NOT_OK_AFTER_REPAIR = "the verdict did not return to OK after the repair"
-    WRONG_RUN_LOG = "a node's run log differed from what ran"
 
 
 class Limit(StrEnum):
@@ -62,15 +44,6 @@ class Limit(StrEnum):
     )
 
 
-@dataclass(frozen=True)
-class Violation:
-    """A broken rule, with the job or the node that it concerns."""
-
-    rule: Rule
-    subject: str
-    time: str = ""
-
-
 class PromiseChecker:
     """Watches a cluster. Call `inspect_displays` once a minute, and `violations` at the end."""
 
@@ -78,8 +51,7 @@ class PromiseChecker:
         self._cluster = cluster
         self.faults = FaultLog(cluster)
         self._began_ms = cluster.wall_ms()
-        self._display_violations: dict[tuple[Rule, str], Violation] = {}
-        self._had_spare_ms = self._began_ms
+        self._displays = DisplayChecker(cluster)
 
     # What has happened.
 
@@ -111,9 +83,11 @@ class PromiseChecker:
     def _unreported_runs(self, job: str, alarms: AlarmLog) -> Iterator[int]:
         starts = self.starts_by_run(job)
         failed = {last_due_ms(job, start.at_ms) for start in self._starts(job) if start.exit_code}
+        good = [due_ms for due_ms, count in starts.items() if count == 1 and due_ms not in failed]
         for due_ms in self.due_runs(job):
             is_excused = not starts[due_ms] and self._excuse(job, due_ms)
-            if (starts[due_ms] != 1 or due_ms in failed) and not (is_excused or alarms.names(job, due_ms)):
+            next_good_ms = min((it for it in good if it > due_ms), default=inf)
+            if not (due_ms in good or is_excused or alarms.names(job, due_ms, next_good_ms)):
                 yield due_ms
 
     def _excuse(self, job: str, due_ms: int) -> Limit | None:
@@ -130,42 +104,23 @@ class PromiseChecker:
 
     def inspect_displays(self) -> None:
         """Compare what each responsive agent shows with what is really going on."""
-        cluster = self._cluster
         self.faults.observe()
         stopped = [job for job in JOBS if job != IS_LEADER_JOB and self._is_stopped(job)]
-        if sum(map(_could_run_jobs, cluster.machines)) > 1:
-            self._had_spare_ms = cluster.wall_ms()
-        for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
-            verdict = machine.get("/v1/verdict")
-            # The canary's failure is the test's own doing, and must not cover up anything else.
-            is_ok = not verdict["is_pending"] and all(p["job"] == CANARY for p in verdict["problems"])
-            if is_ok and set(stopped) - {CANARY}:
-                self._record(Rule.OK_WITHOUT_JOBS, machine.name)
-            if is_ok and cluster.wall_ms() - self._had_spare_ms > NO_SPARE_DELAY_MS:
-                self._record(Rule.OK_WITHOUT_SPARE, machine.name)
-            if self._is_alert_overdue() and (is_ok or _shows_alert_delivery(machine)):
-                self._record(Rule.OK_WITHOUT_ALERTS, machine.name)
-            if stopped and not verdict["is_pending"] and not _is_critical(verdict):
-                for job in _jobs_shown_as_fine(machine).intersection(stopped):
-                    self._record(Rule.JOB_SHOWN_FINE, job)
+        self._displays.inspect(stopped, self._is_alert_overdue)
 
     def _is_alert_overdue(self) -> bool:
         failures_ms = [start.at_ms for start in self._starts(CANARY) if start.exit_code]
         is_due = failures_ms and self._cluster.wall_ms() - failures_ms[0] > ALERT_DELAY_MS
         return bool(is_due) and not AlarmLog(self._cluster.alerts.received).names(CANARY, failures_ms[0])
 
-    def _record(self, rule: Rule, subject: str) -> None:
-        self._display_violations.setdefault((rule, subject), Violation(rule, subject, self._cluster.time))
-
     # Rules 1, 2, 4, 5, 6 and 8.
 
     def violations(self, max_notifications: int) -> list[Violation]:
         """Judge all that has happened, given that the accident has been repaired."""
-        were_full = self.faults.affects_all(Fault.DISK, 0, self._cluster.wall_ms())
-        log_faults = run_log_faults(self._cluster, were_all_disks_full=were_full)
+        log_faults = run_log_faults(self._cluster, self.faults)
         return [
             *self._repeated_runs(),
-            *self._display_violations.values(),
+            *self._displays.violations,
             *self.outstanding(),
             *self._wrong_notifications(max_notifications),
             *(Violation(Rule.WRONG_RUN_LOG, fault) for fault in log_faults),
@@ -198,7 +153,7 @@ class PromiseChecker:
         if self.due_runs("sync")[-1] not in self.starts_by_run("sync"):
             yield Violation(Rule.NOT_RESUMED, "sync")
         yield from (Violation(Rule.EXTRA_RECOVERY, line) for line in alarms.extra_recoveries)
-        ended = [*alarms.open_alarms, *filter(self._has_recovered, alarms.open_jobs)]
+        ended = [*alarms.open_alarms, *alarms.slow_jobs, *filter(self._has_recovered, alarms.open_jobs)]
         yield from (Violation(Rule.NO_RECOVERY, alarm) for alarm in ended)
 
     def _has_recovered(self, job: str) -> bool:
@@ -215,26 +170,6 @@ def remaining_problems(cluster) -> Iterator[Violation]:
         health = machine.run("leader health")
         if health.result != 0:
             yield Violation(Rule.NOT_OK_AFTER_REPAIR, f"{machine}: {health.output.strip()}", cluster.time)
-
-
-def _could_run_jobs(machine) -> bool:
-    return is_candidate(machine) and machine.cron.is_running
-
-
-def _is_critical(verdict) -> bool:
-    """Return whether the verdict says that no job can start, which then holds for every job below it."""
-    return any(problem["severity"] == "critical" for problem in verdict["problems"])
-
-
-def _shows_alert_delivery(machine) -> bool:
-    safeguards = machine.get("/v1/safeguards")["safeguards"]
-    return any(each["name"] == "alert-delivery" and each["state"] == "on" for each in safeguards)
-
-
-def _jobs_shown_as_fine(machine) -> set[str]:
-    header, *rows = (re.split(r"\s{2,}", line) for line in machine.output_of("leader jobs").splitlines())
-    jobs = (dict(zip(header, row, strict=False)) for row in rows)
-    return {job["JOB"] for job in jobs if job.get("STATE") in ("done", "-") and job["PROBLEM"] == "-"}
 
 
 def _time(at_ms: int) -> str:

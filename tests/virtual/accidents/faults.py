@@ -50,6 +50,16 @@ class FaultLog:
     def affects_all(self, fault: Fault, since_ms: int, until_ms: int) -> bool:
         return len(self.nodes_with(fault, since_ms, until_ms)) == len(self._cluster.machines)
 
+    def affects_all_throughout(self, fault: Fault, since_ms: int, until_ms: int) -> bool:
+        """Return whether all nodes had a fault at every moment of a period."""
+        changes_ms = (at_ms for at_ms, _ in self._observations if since_ms < at_ms <= until_ms)
+        return all(self.affects_all(fault, at_ms, at_ms) for at_ms in (since_ms, *changes_ms))
+
+    def interrupts(self, node: str, since_ms: int, until_ms: float) -> bool:
+        """Return whether a node may have been unable to record a start or a result in a period."""
+        faults = Fault.AGENT, Fault.NO_MAJORITY, Fault.DISK
+        return any(node in self.nodes_with(fault, since_ms, until_ms) for fault in faults)
+
 
 def _find_faults(machine) -> list[Fault]:
     cluster = machine.cluster

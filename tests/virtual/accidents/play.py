@@ -4,12 +4,14 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from tests.virtual.accidents.checker import PromiseChecker, Violation, remaining_problems
-from tests.virtual.accidents.faults import Fault
+from leader.base.durations import MINUTE_MS
+from tests.virtual.accidents.checker import PromiseChecker, remaining_problems
+from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
+from tests.virtual.accidents.service_truth import untrue_service_notifications
 from tests.virtual.accidents.tables import ACCIDENTS, Target
-from tests.virtual.accidents.truth import untrue_service_notifications
+from tests.virtual.accidents.violations import Violation
 from tests.virtual.accidents.workload import CANARY, CRONTAB, JOBS, SYNC_DURATION_S
 from tests.virtual.harness.cluster import NAMES
 from tests.virtual.service_helpers import count_terms
@@ -70,19 +72,19 @@ def play_accidents(
         if minute >= MIN_AFTERMATH_MINUTES and not any(checker.outstanding()):
             break
     violations = checker.violations(sum(ACCIDENTS[name].max_notifications for name in strikes))
-    _follow_up(cluster, checker)
+    end_lasting_warnings(cluster, checker.jobs_with_lost_runs(), checker.faults)
     return [*violations, *remaining_problems(cluster)]
 
 
-def _follow_up(cluster, checker: PromiseChecker) -> None:
+def end_lasting_warnings(cluster, jobs_with_lost_runs: list[str], faults: FaultLog) -> None:
     """End the warnings that are meant to outlast a repair, as the manual says, and only those."""
-    for job in checker.jobs_with_lost_runs():
+    for job in jobs_with_lost_runs:
         cluster.machines[0].run(f"leader job clear {job}")  # it fails if the job has no history
     for machine in cluster.machines:
-        if machine.name in checker.faults.nodes_with(Fault.ALERT_COMMAND):
+        if machine.name in faults.nodes_with(Fault.ALERT_COMMAND):
             machine.output_of("leader config test-alert")
-    if checker.faults.nodes_with(Fault.FREEZE):
-        cluster.wait(minutes=FREEZE_WARNING_MINUTES - MIN_AFTERMATH_MINUTES)
+    while faults.nodes_with(Fault.FREEZE, cluster.wall_ms() - FREEZE_WARNING_MINUTES * MINUTE_MS):
+        cluster.wait(minutes=1)
     cluster.wait(seconds=SYNC_DELAY_S)
 
 

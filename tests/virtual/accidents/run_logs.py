@@ -6,18 +6,24 @@ from collections.abc import Iterator
 
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.accidents.calls import GuardCall, guard_calls
+from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.workload import JOBS
 
 RESULT_DELAY_MS = 5 * SECOND_MS
 SETTLED_AGE_MS = 3 * MINUTE_MS
 NOT_STARTED_STATES = ("missed", "skipped", "disabled")
+STOPPED_CODE, CANCELLED_CODE = 75, 125
+FLUSH_INTERVAL_MS, RETRY_DELAY_MS = MINUTE_MS, 10 * SECOND_MS
+"""A gap begins at the last write before the disks filled up, and ends at the first one after the repair."""
 
 
-def run_log_faults(cluster, *, were_all_disks_full: bool = False) -> Iterator[str]:
+def run_log_faults(cluster, faults: FaultLog | None = None, jobs=JOBS) -> Iterator[str]:
     """Yield each start that a node does not list, each row without a start, and each wrong result.
 
     Logging stops on a full disk. If no node could log, runs may be absent, but only within a reported gap.
     """
+    faults = faults or FaultLog(cluster)
     settled_ms, complete_logs = cluster.wall_ms() - SETTLED_AGE_MS, []
     for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
         listing = json.loads(machine.output_of("leader job runs --json --limit 0"))
@@ -27,16 +33,22 @@ def run_log_faults(cluster, *, were_all_disks_full: bool = False) -> Iterator[st
             complete_logs.append([row for row in rows if row["started_ms"] < settled_ms])
             if complete_logs[-1] != complete_logs[0]:
                 yield f"the log of {machine} differs from another, although neither has a gap"
-        elif not were_all_disks_full:
-            yield f"the log of {machine} has a gap from {utc_iso(gaps[0].start)} to {utc_iso(gaps[0].stop)}"
-        for name in JOBS:
+        allowed_gaps = [gap for gap in gaps if _were_all_disks_full(faults, gap)]
+        for gap in (gap for gap in gaps if gap not in allowed_gaps):
+            yield f"the log of {machine} has a gap from {utc_iso(gap.start)} to {utc_iso(gap.stop)}"
+        for name in jobs:
             job_rows = [row for row in rows if row["job"] == name]
-            faults = _compare(cluster, name, job_rows, gaps if were_all_disks_full else [])
-            yield from (f"the log of {machine}: {name} {fault}" for fault in faults)
+            differences = _compare(cluster, faults, name, job_rows, allowed_gaps)
+            yield from (f"the log of {machine}: {name} {difference}" for difference in differences)
 
 
-def _compare(cluster, name: str, rows: list[dict], gaps: list[range]) -> Iterator[str]:
-    job = cluster.job(name)
+def _were_all_disks_full(faults: FaultLog, gap: range) -> bool:
+    until_ms = gap.stop - RETRY_DELAY_MS
+    return faults.affects_all_throughout(Fault.DISK, min(gap.start + FLUSH_INTERVAL_MS, until_ms), until_ms)
+
+
+def _compare(cluster, faults: FaultLog, name: str, rows: list[dict], gaps: list[range]) -> Iterator[str]:
+    job, calls = cluster.job(name), guard_calls(cluster, name)
     # A line without a guard, or with `is-leader`, has no tick and is not recorded.
     starts = {(start.tick_ms // SECOND_MS, start.node): start for start in job.starts if start.tick_ms}
     started = {start.tick_ms // MINUTE_MS for start in starts.values()}
@@ -47,25 +59,50 @@ def _compare(cluster, name: str, rows: list[dict], gaps: list[range]) -> Iterato
     for row in (row for row in rows if row["state"] not in NOT_STARTED_STATES):
         start = starts.pop((row["tick_ms"] // SECOND_MS, row["node"]), None)
         if start is None:
-            # "Interrupted" leaves open whether the command has started.
-            if row["state"] != "interrupted":
+            if call := next((it for it in calls if _explains_row_without_start(it, row, faults)), None):
+                calls.remove(call)
+            else:
                 yield f"lists a run that never started: {row}"
         elif row["state"] == "running":
-            if cluster.wall_ms() > start.at_ms + job.duration_s * SECOND_MS + RESULT_DELAY_MS:
+            if cluster.wall_ms() > start.process.ended_ms + RESULT_DELAY_MS:
                 yield f"lists a finished run as running: {row}"
-        elif row["state"] == "unknown" and _ended_in_gap(job, start, gaps):
+        elif row["state"] == "unknown" and _ended_in_gap(start, gaps):
             continue
-        elif (row["state"], row["code"]) != _result(job, start):
+        elif (row["state"], row["code"]) != _result(job, start, calls):
             yield f"lists a wrong result: {row}"
-    lacking = (start for start in starts.values() if not _ended_in_gap(job, start, gaps))
+    lacking = (start for start in starts.values() if not _ended_in_gap(start, gaps))
     yield from (f"lacks the run of {start.time} on {start.node}" for start in lacking)
 
 
-def _ended_in_gap(job, start, gaps: list[range]) -> bool:
-    return any(int(start.at_ms + job.duration_s * SECOND_MS) in gap for gap in gaps)
+def _explains_row_without_start(call: GuardCall, row: dict, faults: FaultLog) -> bool:
+    """Return whether a row is that of a call which still waits, or which ended before its command began."""
+    guard = call.guard
+    if call.start or call.node != row["node"] or abs(guard.started_ms - row["started_ms"]) > RESULT_DELAY_MS:
+        return False
+    if row["state"] == "interrupted" and faults.interrupts(call.node, guard.started_ms, guard.ended_ms):
+        return True
+    return row["state"] != "failed" and (row["state"], row["code"]) == _guard_result(call)
 
 
-def _result(job, start) -> tuple[str, int | None]:
-    if start not in job.finished:
+def _ended_in_gap(start, gaps: list[range]) -> bool:
+    return any(gap.start <= start.process.ended_ms < gap.stop for gap in gaps)
+
+
+def _result(job, start, calls: list[GuardCall]) -> tuple[str, int | None]:
+    if start in job.finished:
+        return "failed" if start.exit_code else "done", start.exit_code
+    (call,) = (call for call in calls if call.start is start)
+    return _guard_result(call)
+
+
+def _guard_result(call: GuardCall) -> tuple[str, int | None]:
+    """Return the state and code of a run whose command has not exited by itself."""
+    if call.guard.is_running:
+        return "running", None
+    if call.was_interrupted:
         return "interrupted", None
-    return "failed" if start.exit_code else "done", start.exit_code
+    # After a cancelled wait, the guard exits with 0. So does a follower's guard, but at once.
+    has_waited = call.waited_until_ms - call.guard.started_ms > RESULT_DELAY_MS
+    if has_waited and not call.start and call.guard.result == 0:
+        return "stopped", CANCELLED_CODE
+    return "stopped" if call.guard.result == STOPPED_CODE else "failed", call.guard.result

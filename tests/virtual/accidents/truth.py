@@ -1,52 +1,39 @@
 """Compare each line of a notification with the faults of the machines, and with the starts of the jobs.
 
-A line that this file cannot read counts as false, so a new alarm needs an entry in `ALARMS`.
+A line that cannot be read counts as false, so a new alarm needs an entry in `notifications.ALARMS`.
 """
 
 import re
 from collections.abc import Iterator
-from datetime import datetime
 
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.faults import Fault, FaultLog
-from tests.virtual.accidents.notifications import ALERT_DELAY_MS, JOB_RECOVERY, RECOVERY
+from tests.virtual.accidents.notifications import (
+    ALERT_DELAY_MS,
+    JOB_RECOVERY,
+    RECOVERY,
+    read_alarm,
+    reported_time_ms,
+)
 from tests.virtual.accidents.run_logs import RESULT_DELAY_MS
 from tests.virtual.accidents.workload import IS_LEADER_JOB, JOBS, last_due_ms
 
-NODES = r"(?P<nodes>web\d(?:, web\d)*)"
-ALARMS = {
-    f"cron is not running on {NODES}": Fault.CRON,
-    f"cron on {NODES} did not start a due job": Fault.CRON,
-    f"cron on {NODES} ignores /etc/cron.d/jobs[: ]": Fault.CRONTAB,
-    f"cancels the guard of /etc/cron.d/jobs on {NODES}": Fault.CRONTAB,
-    f"on {NODES}, cron may have overlooked a change": Fault.CRONTAB,
-    f"no crontab on {NODES} has a job": Fault.CRONTAB,
-    "no node has a guarded crontab line": Fault.CRONTAB,
-    f"the configuration file on {NODES} cannot be reloaded": Fault.CONFIGURATION,
-    f"{NODES} reports: the job history .* cannot be saved": Fault.DISK,
-    f"alerts cannot be delivered by {NODES}": Fault.ALERT_COMMAND,
-    f"{NODES} reports: (?:no majority|this node cannot sync)": Fault.NO_MAJORITY,
-    f"{NODES} (?:is|are) down, and ": Fault.AGENT,
-    "^Redis server ": Fault.SERVER,
-    "nobody leads": Fault.NO_CANDIDATE,
-    "no node can take over": Fault.NO_SPARE,
-}
-"""By the words of an alarm, the fault that it reports. Each node that they name must have that fault."""
-TIME = re.compile(r" at (\d{4}-\S+Z)")
 FAILURE = re.compile(r"failed on (?P<node>\w+) with exit code (?P<code>\d+)")
 INTERRUPTION = re.compile(r"was (?:interrupted|not started) on (\w+)")
-INTERRUPTING_FAULTS = (Fault.AGENT, Fault.NO_MAJORITY, Fault.DISK)
 
 
 class NotificationChecker:
     """Finds the lines that were not true when they were sent."""
 
-    def __init__(self, cluster, faults: FaultLog) -> None:
-        self._cluster, self._faults = cluster, faults
+    def __init__(self, cluster, faults: FaultLog, other_jobs: tuple[str, ...] = ()) -> None:
+        """The caller checks the lines about `other_jobs`, which belong to another workload."""
+        self._cluster, self._faults, self._other_jobs = cluster, faults, other_jobs
 
     def _lines(self) -> Iterator[tuple[str, int]]:
         for notification in self._cluster.alerts.received:
-            yield from ((line, notification.at_ms) for line in notification.text.splitlines())
+            for line in notification.text.splitlines():
+                if line.partition(" ")[0] not in self._other_jobs:
+                    yield line, notification.at_ms
 
     def false_alarms(self) -> Iterator[tuple[str, int]]:
         """Yield each line that reports something that had not happened, with its time."""
@@ -58,7 +45,7 @@ class NotificationChecker:
         for line, at_ms in self._lines():
             job = line.partition(" ")[0]
             if job in JOBS:
-                failed_ms[job] = _time_ms(line) or failed_ms.get(job, 0)
+                failed_ms[job] = reported_time_ms(line) or failed_ms.get(job, 0)
                 if JOB_RECOVERY.search(line) and not self._has_job_alarm_ended(line, failed_ms[job], at_ms):
                     yield line, at_ms
             elif (recovery := RECOVERY.match(line)) and self._still_lasts(recovery["fault"], at_ms):
@@ -74,19 +61,19 @@ class NotificationChecker:
             return self._is_run_in_doubt(last_due_ms(IS_LEADER_JOB, at_ms))
         if forecast := re.fullmatch(r"(?:will|may) start late: (\w+)", line):
             return self._was_missed(forecast[1], last_due_ms(forecast[1], at_ms))
-        fault, named = _read_alarm(line)
+        fault, named = read_alarm(line)
         affected = self._faults.nodes_with(fault, at_ms - ALERT_DELAY_MS, at_ms)
         return bool(affected) and named <= affected
 
     def _still_lasts(self, alarm: str, at_ms: int) -> bool:
-        fault, named = _read_alarm(alarm)
+        fault, named = read_alarm(alarm)
         affected = self._faults.nodes_with(fault, at_ms, at_ms)
         return fault is None or bool(affected & named if named else affected)
 
     # Jobs.
 
     def _is_job_alarm_true(self, job: str, line: str, at_ms: int) -> bool:
-        outcome, run_ms = line.removeprefix(f"{job} "), _time_ms(line)
+        outcome, run_ms = line.removeprefix(f"{job} "), reported_time_ms(line)
         if failure := FAILURE.match(outcome):
             has_failed = self._has_failed(job, failure["node"], int(failure["code"]), run_ms)
             is_over = self._has_succeeded(job, run_ms, at_ms - RESULT_DELAY_MS)
@@ -98,8 +85,7 @@ class NotificationChecker:
         if interruption := INTERRUPTION.match(outcome):
             # The line has the time at which the run was last seen, and no run lasts a minute.
             until_ms = min(run_ms + MINUTE_MS, at_ms)
-            affected = (self._faults.nodes_with(fault, run_ms, until_ms) for fault in INTERRUPTING_FAULTS)
-            return any(interruption[1] in nodes for nodes in affected)
+            return self._faults.interrupts(interruption[1], run_ms, until_ms)
         return bool(JOB_RECOVERY.match(outcome))
 
     def _has_failed(self, name: str, node: str, exit_code: int, ended_ms: int) -> bool:
@@ -136,34 +122,3 @@ class NotificationChecker:
         if "is no longer" in line:
             return self._faults.affects_all(Fault.NO_CRONTAB, failed_ms, at_ms)
         return self._has_succeeded(line.partition(" ")[0], failed_ms, at_ms)
-
-
-def _read_alarm(line: str) -> tuple[Fault | None, set[str]]:
-    """Return the fault that a line reports, and the nodes that it blames."""
-    for words, fault in ALARMS.items():
-        if match := re.search(words, line):
-            return fault, set(re.findall(r"\w+", match.groupdict().get("nodes", "")))
-    return None, set()
-
-
-def _time_ms(line: str) -> int:
-    """Return the time of the run that a line reports, or 0."""
-    time = TIME.search(line)
-    return int(datetime.fromisoformat(time[1]).timestamp()) * SECOND_MS if time else 0
-
-
-def untrue_service_notifications(cluster) -> Iterator[str]:
-    """Yield each alarm about a service that had not failed, and each recovery of one that was not working."""
-    for sent in cluster.alerts.received:
-        for line in sent.text.splitlines():
-            if not (service := re.search(r"service (\w+)", line)):
-                yield f"a false alarm: {line}"
-                continue
-            daemon = cluster.daemon(service[1])
-            failed_ms = max((at_ms for at_ms in daemon.failures_ms if at_ms <= sent.at_ms), default=0)
-            # A broken copy exits within a second.
-            works = any(failed_ms < start.at_ms < sent.at_ms - SECOND_MS for start in daemon.starts)
-            if RECOVERY.match(line) and not works:
-                yield f"a recovery before the repair: {line}"
-            elif not failed_ms:
-                yield f"a false alarm: {line}"

@@ -83,7 +83,6 @@ class Daemon:
     batch_s: int | None = None
     """If set, it exits with 0 after this time, like a worker with `--max-jobs`."""
     starts: list[Start] = field(default_factory=list)
-    failures_ms: list[int] = field(default_factory=list)
     clean_stops: int = 0
     overlaps: int = 0
     """How often it started while another copy was running, on any machine."""
@@ -177,7 +176,6 @@ def _run_daemon(name: str) -> int:
     while not wait_for_any([], [terminated], timeout_s=1):
         run_s += 1
         if process.machine in daemon.broken_on:
-            daemon.failures_ms.append(cluster.wall_ms())
             return daemon.exit_code
         if daemon.batch_s and run_s >= daemon.batch_s:
             return 0
