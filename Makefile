@@ -75,7 +75,7 @@ simulation-test: $(STAMP) ## the other simulations, and a longer run of the fuzz
 mutants-test: $(STAMP) ## bugs planted in the product, which the checkers must detect; as root
 	@$(PYTEST) -n 2 --stage=mutants
 
-variants-test: $(STAMP) ## each accident on its other targets and at its other timing, and further seeds of the stories
+variants-test: $(STAMP) ## each accident on its other targets, and further seeds of the stories
 	@$(PYTEST) -n 2 --stage=variants
 
 model-test: $(STAMP) ## the exhaustive searches of the elector, and of the lease and claim models; needs spin and gcc

@@ -55,6 +55,8 @@ EVERYDAY = [
     "e2e/test_is_leader.py",
     "virtual/test_cron_failover.py::test_hung_cron_loses_no_once_run",
     "virtual/test_unsupported_nodes.py::test_active_runs_*",
+    "virtual/test_waiting_runs.py::test_child_waits_through_retries_*",
+    "virtual/test_waiting_runs.py::test_lock_goes_to_the_earliest_call_*",
     "virtual/test_handover.py::test_stop_waits_for_the_due_line",
     "virtual/test_leadership_history.py::test_history_distinguishes_*",
     "virtual/test_leadership_history.py::test_follower_outage_*",

@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.processes import PROJECT
+from tests.support.variants import VARIANT
 from tests.virtual.accidents.chain_checker import ChainLimit
 from tests.virtual.accidents.checker import Limit
 from tests.virtual.accidents.play import (
@@ -33,19 +34,28 @@ pytestmark = pytest.mark.timeout(900)
 PAIR_COUNT = 8
 
 
-def case(strikes: dict[str, Target], timing: str, *, is_slow: bool):
+def case_marks(*, is_usual_place: bool, is_usual_timing: bool) -> list:
+    """Return a case's marks. `.ci/release` adds a row's other timing, and `make soak` its other places."""
+    if not is_usual_place:
+        return VARIANT
+    return [] if is_usual_timing else [pytest.mark.slow]
+
+
+def case(strikes: dict[str, Target], timing: str, marks: list):
     """Return the parameters for playing accidents together."""
     name = "+".join(f"{accident}:{target}" for accident, target in strikes.items()) + f":{timing}"
-    return pytest.param(strikes, timing, id=name, marks=[pytest.mark.slow] * is_slow)
+    return pytest.param(strikes, timing, id=name, marks=marks)
 
 
 def single_cases():
-    """Yield each accident on its usual target, and as slow tests on every target and at both timings."""
+    """Yield each accident on every target and at both timings."""
     for name, accident in ACCIDENTS.items():
         for target in dict.fromkeys((accident.target, Target.LEADER, Target.FOLLOWER, Target.ALL)):
             for timing in TIMINGS:
-                is_usual = (target, timing) == (accident.target, accident.timing)
-                yield case({name: target}, timing, is_slow=not is_usual)
+                marks = case_marks(
+                    is_usual_place=target == accident.target, is_usual_timing=timing == accident.timing
+                )
+                yield case({name: target}, timing, marks)
 
 
 def pair_cases():
@@ -55,7 +65,7 @@ def pair_cases():
         # Ranking each name by itself keeps most pairs as they are when the table grows.
         first, second, *_ = sorted(ACCIDENTS, key=lambda name: random.Random(f"{seed} {name}").random())
         strikes = {first: Target.LEADER, second: chance.choice((Target.FOLLOWER, Target.FOLLOWERS))}
-        yield case(strikes, chance.choice(list(TIMINGS)), is_slow=True)
+        yield case(strikes, chance.choice(list(TIMINGS)), [pytest.mark.slow])
 
 
 @pytest.mark.parametrize(("strikes", "timing"), [*single_cases(), *pair_cases()])
@@ -111,12 +121,12 @@ def test_replacement_without_a_drain_kills_the_long_job(cluster):
 
 
 def service_cases():
-    """Yield each row in its usual cluster just before the jobs are due, and as slow tests all variants."""
+    """Yield each row in every cluster and at both timings. The usual one is just before the jobs are due."""
     for name, row in SERVICE_ROWS.items():
         for setup in SERVICE_SETUPS:
             for timing in TIMINGS:
-                is_usual = (setup, timing) == (row.setup, "short")
-                yield pytest.param(name, setup, timing, marks=[pytest.mark.slow] * (not is_usual))
+                marks = case_marks(is_usual_place=setup == row.setup, is_usual_timing=timing == "short")
+                yield pytest.param(name, setup, timing, marks=marks)
 
 
 @pytest.mark.parametrize(("row", "setup", "timing"), list(service_cases()))

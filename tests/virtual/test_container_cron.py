@@ -7,6 +7,7 @@ from random import Random
 import pytest
 
 from leader.cli import scan
+from tests.support.variants import variants
 from tests.virtual.harness.mutants import matches_source, mutated
 from tests.virtual.harness.process import sleep
 from tests.virtual.harness.replicas import start_replica
@@ -97,9 +98,7 @@ class Replicas:
         return "lost" if due_ms < self._surely_due_until_ms else "not surely due"
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(len(ZONES)), *(pytest.param(n, marks=pytest.mark.slow) for n in range(len(ZONES), 60))]
-)
+@pytest.mark.parametrize("seed", [*range(len(ZONES)), *variants(range(len(ZONES), 60))])
 def test_every_surely_due_run_is_called_caught_up_or_reported(cluster, seed, figures):
     """None starts twice or at another time. The faults are aimed at the minute."""
     random = Random(seed)
