@@ -156,7 +156,11 @@ RULES = [
     Rule("timing", ["unit/*", "e2e/*", "integration/*"], marker="timing"),
     Rule("process", PROCESS),
     Rule("variants", ["virtual/*", "simulation/*"], marker="variant"),
-    Rule("mutants", ["virtual/*::*mutant*", "simulation/*::*mutant*"], marker="slow"),
+    Rule(
+        "mutants",
+        ["virtual/*::*mutant*", "simulation/*::*mutant*", "unit/job_history/*::*mutant*"],
+        marker="slow",
+    ),
     Rule("accident", ["virtual/*"], marker="slow"),
     Rule("model", ["models/*"], marker="slow"),
     Rule("simulation", ["simulation/*", "unit/alerts/*", "fuzz/*"], marker="slow"),
