@@ -32,13 +32,15 @@ from tests.virtual.harness.mutants import matches_source, mutated
 pytestmark = pytest.mark.timeout(900)
 
 PAIR_COUNT = 8
+QUICK_ACCIDENTS = ("crontab_typo", "hung_cron", "crashed_agent", "server_emptied", "cut_link", "power_cut")
+QUICK_SERVICE_ROWS = ("fails_on_the_leader", "rolled_out")
 
 
-def case_marks(*, is_usual_place: bool, is_usual_timing: bool) -> list:
-    """Return a case's marks. `.ci/release` adds a row's other timing, and `make soak` its other places."""
+def case_marks(*, is_usual_place: bool, is_quick: bool) -> list:
+    """Return a case's marks. `.ci/release` plays each row in its usual place, and `make soak` elsewhere."""
     if not is_usual_place:
         return VARIANT
-    return [] if is_usual_timing else [pytest.mark.slow]
+    return [] if is_quick else [pytest.mark.slow]
 
 
 def case(strikes: dict[str, Target], timing: str, marks: list):
@@ -53,7 +55,8 @@ def single_cases():
         for target in dict.fromkeys((accident.target, Target.LEADER, Target.FOLLOWER, Target.ALL)):
             for timing in TIMINGS:
                 marks = case_marks(
-                    is_usual_place=target == accident.target, is_usual_timing=timing == accident.timing
+                    is_usual_place=target == accident.target,
+                    is_quick=name in QUICK_ACCIDENTS and timing == accident.timing,
                 )
                 yield case({name: target}, timing, marks)
 
@@ -82,6 +85,7 @@ def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routin
     assert play_routine(cluster, ROUTINES[routine], TIMINGS[timing]) == []
 
 
+@pytest.mark.slow
 def test_replacing_all_machines_in_each_order_costs_no_run_and_sends_nothing(cluster):
     """Each deploy begins just after cron's calls, or just before them."""
     offsets_s = {
@@ -121,11 +125,14 @@ def test_replacement_without_a_drain_kills_the_long_job(cluster):
 
 
 def service_cases():
-    """Yield each row in every cluster and at both timings. The usual one is just before the jobs are due."""
+    """Yield each row in every cluster and at both timings."""
     for name, row in SERVICE_ROWS.items():
         for setup in SERVICE_SETUPS:
             for timing in TIMINGS:
-                marks = case_marks(is_usual_place=setup == row.setup, is_usual_timing=timing == "short")
+                marks = case_marks(
+                    is_usual_place=setup == row.setup,
+                    is_quick=name in QUICK_SERVICE_ROWS and timing == "short",
+                )
                 yield pytest.param(name, setup, timing, marks=marks)
 
 
