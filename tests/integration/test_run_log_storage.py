@@ -62,12 +62,16 @@ def assert_job_is_logged(node: Node, job: str) -> None:
 
 
 def assert_commands_report(cluster: Cluster, job: str, problem: str) -> None:
-    """Assert that a's list of runs names a problem, and so does the request for output on each node."""
-    for node in reversed(cluster.nodes.values()):
+    """Assert that a's list of runs names a problem, and so does the request for output on each node.
+
+    The requests on a come first. It takes `TIMEOUT_S` to notice that a file hangs, which is longer than a
+    peer waits for a reply. Until a has noticed it of both files, b may only see that a does not respond.
+    """
+    assert problem in cluster.nodes["a"].run("job", "runs").stderr
+    for node in cluster.nodes.values():
         result = read_last_output(node, job)
         assert (result.code, result.output, result.stderr.count("\n")) == (1, "", 1), result
         assert problem in result.stderr
-    assert problem in cluster.nodes["a"].run("job", "runs").stderr
 
 
 @needs_own_disk
