@@ -4,7 +4,9 @@ import shutil
 import sys
 from pathlib import Path
 
-from tests.e2e.installed import run
+import pytest
+
+from tests.e2e.installed import build_once, run
 from tests.e2e.released import VERSIONS, extract_release
 
 REASSEMBLED_RELEASES = ("7558f05", "c08ba84")
@@ -13,17 +15,27 @@ BASE_RELEASE = "8675ac3c"
 """The last release whose package has the same layout."""
 
 
+def released_package(commit: str, current: Path, factory: pytest.TempPathFactory) -> Path:
+    """Return a release's package, of the same kind as the `current` one. It is built once per test run."""
+    kind = current.suffix.removeprefix(".")
+
+    def build(shared: Path) -> None:
+        directory = factory.mktemp("released")
+        if commit in REASSEMBLED_RELEASES:
+            base = released_package(BASE_RELEASE, current, factory)
+            built = _reassemble_deb(extract_release(directory, commit), VERSIONS[commit], base, directory)
+        else:
+            built = build_released_package(commit, current, directory)
+        shared.mkdir()
+        shutil.move(built, shared)
+
+    (package,) = build_once(factory, f"{kind}-{commit}", build).iterdir()
+    return package
+
+
 def build_released_package(commit: str, current: Path, directory: Path) -> Path:
-    """Build a release's package, of the same kind as the `current` package."""
+    """Build a package of the same kind as the `current` one, with a release's own build script."""
     source = extract_release(directory, commit)
-    if commit in REASSEMBLED_RELEASES:
-        (directory / "base").mkdir()
-        return _reassemble_deb(
-            source,
-            VERSIONS[commit],
-            build_released_package(BASE_RELEASE, current, directory / "base"),
-            directory,
-        )
     kind, output = current.suffix.removeprefix("."), directory / "packages"
     run([sys.executable, "packaging/build.py", kind, "--to", str(output), "--compression=none"], source)
     (package,) = output.glob(f"*.{kind}")

@@ -11,7 +11,7 @@ from tests.e2e.released import PREVIOUS_RELEASE, VERSIONS
 from tests.e2e.terminal import INTERRUPT, Terminal, on_terminal
 from tests.packaging.bare import ADDRESSES
 from tests.packaging.machine import Machine
-from tests.packaging.released import build_released_package
+from tests.packaging.released import released_package
 from tests.packaging.ssh_cluster import client_of, leader_and_follower, type_on
 from tests.packaging.test_lifecycle import install, wait_for_leader
 from tests.support.pages import blocks
@@ -210,10 +210,10 @@ def test_leader_runs_the_job_without_ssh(leader: Machine) -> None:
 
 
 def test_job_runs_on_a_leader_of_the_previous_release(
-    leader: Machine, follower: Machine, deb: Path, tmp_path: Path
+    leader: Machine, follower: Machine, deb: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     """The remote command has only released options."""
-    install(leader, build_released_package(PREVIOUS_RELEASE, deb, tmp_path))
+    install(leader, released_package(PREVIOUS_RELEASE, deb, tmp_path_factory))
     try:
         wait_for_leader(leader, VERSIONS[PREVIOUS_RELEASE])
         options = "--election default --line /etc/cron.d/jobs:3 --ssh deploy@{}"
