@@ -40,6 +40,7 @@ from leader.job_history.waiting.routes import register_turn_route
 from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobStatusReport, JobTrendReport
+from leader.model.mutes import MuteChangeResult
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.output_deletions import OutputDeletionResult
 from leader.model.run_log import OutputPage, RunListing
@@ -237,6 +238,16 @@ class FakeAlerts:
         raise Refused("the agent has no [jobs] on_trouble command")
 
 
+class FakeMutes:
+    """A `MuteService` that accepts every request, and keeps nothing."""
+
+    async def mute(self, _job, _for_ms, _reason, _peer) -> MuteChangeResult:
+        return MuteChangeResult(changed=True, warning="", now_ms=NOW_MS, mutes=(), older_nodes=())
+
+    async def unmute(self, _job, _peer) -> MuteChangeResult:
+        return MuteChangeResult(changed=False, warning="", now_ms=NOW_MS, mutes=(), older_nodes=())
+
+
 class FakeRunLog:
     """An empty run log that accepts all output."""
 
@@ -319,7 +330,7 @@ def fake_router(source: "FakeSource") -> Router:
     )
     attempts.register(router.feature("job_control"))
     register_turn_route(router.feature("job_control"), source.node, lambda _: asyncio.sleep(0), permissions)
-    register_mute_routes(router.feature("job_control"), SimpleNamespace(), permissions)
+    register_mute_routes(router.feature("job_control"), FakeMutes(), permissions)
     AlertRoutes(lambda: alerts, source.refresh_runs, permissions).register(router.feature("alerts"))
     safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))
     register_safeguard_route(router.feature("safeguards"), lambda _if_paused: safeguards)
