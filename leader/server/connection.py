@@ -96,6 +96,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._is_paused = True
         if self._deferred is not None:
             self._deferred.cancel()
+            self._deferred = None  # or a reference cycle would keep the buffers until a full collection
         self._owner.closed(self)
 
     def get_buffer(self, sizehint: int) -> bytearray:  # noqa: ARG002 - asyncio's signature
@@ -107,25 +108,29 @@ class HttpConnection(asyncio.BufferedProtocol):
 
         Input is discarded if the connection is streaming events or has rejected a malformed request.
         """
-        if self._discards or self._deferred is not None:
-            self._discarded_bytes += nbytes
-            if self._discarded_bytes > self._max_unprocessed_bytes:
-                self.abort()
-                return
-        if not self._discards:
+        if self._discards:
+            self._discard(nbytes)
+        elif self._is_deferred and not self._has_room_for(nbytes):
+            self.abort()
+        else:
             self._receive(bytes(memoryview(self._owner.buffer)[:nbytes]))
+
+    def _discard(self, nbytes: int) -> None:
+        self._discarded_bytes += nbytes
+        if self._discarded_bytes > self._limits.discard_bytes:
+            self.abort()
         elif not self._owner.turns.has_budget():
             # Discarding takes time too. On hundreds of connections it would slow down every iteration.
             self._wait_for_turn()
 
-    @property
-    def _max_unprocessed_bytes(self) -> int:
-        """The maximum number of bytes that the client may send without the server processing them.
+    def _has_room_for(self, nbytes: int) -> bool:
+        """Return whether this much more input may wait behind a deferred response.
 
-        The limit is higher while input is being discarded, which uses no memory.
+        The socket is still read then, to notice a disconnect. Limiting what arrives during each response is
+        not enough: a client could add hundreds of requests for each one that is answered.
         """
-        limits = self._limits
-        return limits.discard_bytes if self._discards else limits.header_bytes + limits.body_bytes
+        unparsed, _ = self._http.trailing_data
+        return len(unparsed) + nbytes <= self._limits.header_bytes + self._limits.body_bytes
 
     def _receive(self, data: bytes) -> None:
         self._http.receive_data(data)
@@ -296,7 +301,6 @@ class HttpConnection(asyncio.BufferedProtocol):
         """Await a response, and send it without a pause in which its leadership could end (rule R6)."""
         response = await produce()
         self._deferred = None
-        self._discarded_bytes = 0
         if self._transport.is_closing():
             return
         self._is_paused = False
