@@ -145,9 +145,7 @@ class ForegroundJobRunner:
             control.reading.close()
             report.writing.close()
             try:
-                return self._wait_for_result(
-                    report.reading.fileno(), signals.reading, control.writing.fileno()
-                )
+                return self._wait_for_result(report.reading.fileno(), signals, control.writing.fileno())
             finally:
                 # Not earlier: if the supervisor is killed, a hand-over must wait for this process's kill.
                 if self._lease is not None:
@@ -183,11 +181,11 @@ class ForegroundJobRunner:
         finally:
             os._exit(1)
 
-    def _wait_for_result(self, report: int, signals: int, control: int) -> JobExitStatus:
+    def _wait_for_result(self, report: int, signals: SignalPipe, control: int) -> JobExitStatus:
         buffer = b""
         poll = select.poll()
         poll.register(report, select.POLLIN)
-        poll.register(signals, select.POLLIN)
+        poll.register(signals.reading, select.POLLIN)
         while self._result is None:
             ready = {
                 descriptor for descriptor, _ in self._poll(poll, remaining_ms(self._deadline_ns), control)
@@ -195,10 +193,13 @@ class ForegroundJobRunner:
             if report not in ready and now_ns() >= self._deadline_ns:
                 # This process may have stalled, so check for reports that arrived meanwhile.
                 ready |= {descriptor for descriptor, _ in poll.poll(0)}
-            if signals in ready:
-                self._receive_signals(os.read(signals, 256))
+            chunk = os.read(report, 4096) if report in ready else b""
+            # A shutdown signals this process and the command together, and the command may end first.
+            # Asking `ready` would then miss the signal: its handler writes to the pipe only once `poll`
+            # has returned, and the loop ends with the report. The run would count as an ordinary failure.
+            # So the pipe is always read, and after the report: by then every earlier signal is in it.
+            self._receive_signals(signals.wait(until_ns=0))
             if report in ready:
-                chunk = os.read(report, 4096)
                 *lines, buffer = (buffer + chunk).split(b"\n")
                 for text in lines:
                     self._handle_report(text.decode())

@@ -89,6 +89,25 @@ def test_signal_between_fork_and_exec_ends_command() -> None:
     assert output_of(SIGNAL_BEFORE_EXEC) == "15\n"
 
 
+SIGNAL_AT_RETURN_OF_POLL = """
+class StalledRunner(ForegroundJobRunner):
+    def _poll(self, *args):
+        os.waitid(os.P_PID, self._supervisor, os.WEXITED | os.WNOWAIT)
+        events = super()._poll(*args)
+        signal.raise_signal(signal.SIGTERM)
+        return events
+
+runner = StalledRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS))
+result = runner.run(["sh", "-c", "kill $$"], {})
+print(result.exit_code, result.got_sigterm, runner.termination_requested)
+"""
+
+
+def test_signal_delivered_after_poll_has_seen_the_commands_end_is_not_lost() -> None:
+    """The kernel uses this order if a shutdown ends the command before the guard gets a core."""
+    assert output_of(SIGNAL_AT_RETURN_OF_POLL) == "143 True True\n"
+
+
 INTERACTIVE = """
 job = "echo started; read x <gate; echo resumed; read x <gate2; read x; echo got-$x"
 before = len(os.listdir("/proc/self/fd"))
