@@ -12,6 +12,7 @@ from tests.packaging.test_five_minutes import (
     run_minutes,
     start_cron,
 )
+from tests.packaging.test_maintenance import make_leader
 from tests.packaging.test_setup import leader_of
 from tests.support.certificates import Authority
 from tests.support.pages import blocks
@@ -35,6 +36,8 @@ pytestmark = [
 ]
 JOIN_AS_OBSERVER, SET_UP_ONE_SERVER = blocks("sh", "Only two machines")
 PRIMARY = "primary.example.org"
+MAX_LEASE_S = 10
+"""The longest lease that setup chooses."""
 
 
 def install(nodes):
@@ -75,16 +78,17 @@ def test_two_machines_with_an_observer_survive_the_loss_of_the_leader(deb):
 
 
 def test_two_machines_alone_run_the_job_only_while_the_listed_one_is_up(deb):
-    """The listed machine has the only vote."""
+    """The listed machine has the only vote. A leader that has lost it is critical before its lease ends."""
     with bare_machines(deb, ADDRESSES[:2]) as nodes:
         listed, other = nodes
         install(nodes)
         pasted(other, JOIN, listed.do(readme_script(SET_UP_ONE_SERVER + PRINT_TOKEN)).splitlines()[-1])
         finish_quick_start(nodes)
 
+        make_leader(nodes, other)
         listed.kill()
+        until(lambda: other.run("leader is-leader").code == 1, "the other machine stops leading", MAX_LEASE_S)
         until(lambda: other.run("leader health").code == 2, "the other machine is critical")
-        assert not other.succeeds("leader is-leader")
 
 
 def test_nodes_of_one_managed_redis_run_the_job_once(deb):
