@@ -10,7 +10,7 @@ from pathlib import Path
 
 from leader.api.scheduler_call import DUE_VARIABLE
 from leader.base import clock
-from leader.base.durations import MINUTE_MS, SECOND_MS, SECOND_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_MS, SECOND_NS
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
 from leader.cron.container.container_log import SCHEDULER_NAME, ContainerLog
@@ -79,7 +79,7 @@ class Scheduler:
         self._stop_requests += sum(number in STOP_SIGNALS for number in numbers)
         if signal.SIGHUP in numbers:
             self._agent.process.send_signal(signal.SIGHUP)
-        progress = self._timetable.advance(clock.wall_ms())
+        progress = self._timetable.advance(clock.wall_ms(), clock.now_ns() // MILLISECOND_NS)
         for line, due_ms in progress.expired:
             message = f"leader: it is too late to call the run of {clock.utc_iso(due_ms)} on this replica"
             self._log.add_message(message, line.job)

@@ -7,6 +7,7 @@ may start it with the proofs of R11 and R12. That check uses the same `due_times
 
 After a step back of the clock, lines with a wildcard in the minute or hour continue, since they stand for an
 interval. A line with a fixed time has had its run, and waits until the clock passes the latest minute seen.
+The exception is a time that the clock has only jumped over, and that has not really come yet.
 As in cron(8), a step of more than three hours is a correction, after which all lines follow the new time.
 """
 
@@ -61,6 +62,43 @@ class ClockProgress(NamedTuple):
     """The calls that were still pending, and are now too late."""
 
 
+class JumpedMinutes:
+    """The minutes that a step forward of the clock has jumped over, in case that step is taken back.
+
+    At 1:00 the clock jumps to 3:00, and soon returns. The line of 2:00 was never called, but 2:00 now looks
+    like a repeated time. The obvious rule is to call each repeated time that this replica has not called.
+
+    But if the replica was frozen at 2:00, or its clock returns to an earlier time than the true one, another
+    replica has already had that run. So the uptime, which no step changes, must show that 2:00 is not over.
+    """
+
+    def __init__(self) -> None:
+        self._minutes_ms: set[int] = set()
+        self._offset_ms: int | None = None
+        """The clock minus the uptime, at the previous reading."""
+        self._offset_before_steps_ms = 0
+
+    def update(self, now_ms: int, uptime_ms: int, latest_minute_ms: int) -> None:
+        """Note a reading of both clocks. `latest_minute_ms` is the latest minute of all earlier readings."""
+        previous_offset_ms, self._offset_ms = self._offset_ms, now_ms - uptime_ms
+        if previous_offset_ms is None:
+            return
+        if not self._minutes_ms:
+            self._offset_before_steps_ms = previous_offset_ms
+        # A step back to any earlier time is a correction, after which all lines are called anyway.
+        oldest_ms = now_ms - CLOCK_CHANGE_MARGIN_MS
+        after_ms = max(uptime_ms + previous_offset_ms, latest_minute_ms, oldest_ms)
+        self._minutes_ms.update(range(after_ms - after_ms % MINUTE_MS + MINUTE_MS, now_ms, MINUTE_MS))
+        oldest_ms = max(oldest_ms, uptime_ms + self._offset_before_steps_ms - MAX_NOTICE_DELAY_MS)
+        self._minutes_ms = {minute_ms for minute_ms in self._minutes_ms if minute_ms >= oldest_ms}
+
+    def take(self, minute_ms: int) -> bool:
+        """Return whether a minute is one of these, and forget it, so that it is called only once."""
+        was_jumped = minute_ms in self._minutes_ms
+        self._minutes_ms.discard(minute_ms)
+        return was_jumped
+
+
 class Timetable:
     """Turns readings of the clock into `pending` calls. Call `advance` before taking each of them."""
 
@@ -71,13 +109,14 @@ class Timetable:
         self.pending: deque[DueCall] = deque()
         self._lines, self._zone_of = lines, zone_of
         self._minute_ms = self._latest_minute_ms = started_ms - started_ms % MINUTE_MS
+        self._jumped = JumpedMinutes()
         self._is_stopped = False
 
     def stop(self) -> None:
         """Begin no further minute. The pending calls stay, since all other replicas may be stopping too."""
         self._is_stopped = True
 
-    def advance(self, now_ms: int) -> ClockProgress:
+    def advance(self, now_ms: int, uptime_ms: int) -> ClockProgress:
         """Drop the calls that are too late, and add those of a minute that has just begun.
 
         The obvious rule calls the lines whenever the minute differs from the previous reading's. But a clock
@@ -94,8 +133,10 @@ class Timetable:
             expired, self.pending = tuple(self.pending), deque()
         previous_ms, minute_ms = self._minute_ms, now_ms - now_ms % MINUTE_MS
         self._minute_ms = minute_ms
+        self._jumped.update(now_ms, uptime_ms, self._latest_minute_ms)
         if self._latest_minute_ms - now_ms > CLOCK_CHANGE_MARGIN_MS:
             self._latest_minute_ms = minute_ms  # a correction: no line waits for the wrong time to return
+            self._jumped = JumpedMinutes()
         if minute_ms <= previous_ms or self._is_stopped:
             return ClockProgress(expired=expired)
         is_in_time = now_ms - minute_ms <= MAX_NOTICE_DELAY_MS
@@ -107,7 +148,7 @@ class Timetable:
         return ClockProgress(True, skipped if skipped.first_ms <= skipped.last_ms else None, expired)
 
     def _due_calls(self, minute_ms: int) -> list[DueCall]:
-        is_repeated = minute_ms <= self._latest_minute_ms
+        is_repeated = not self._jumped.take(minute_ms) and minute_ms <= self._latest_minute_ms
         zones = {name: self._zone_of(name) for name in {line.zone_name for line in self._lines}}
         return [
             DueCall(line, minute_ms)

@@ -24,9 +24,9 @@ def make_timetable(text=CRONTAB, started_ms=NOON_MS - 1, zone="UTC") -> Timetabl
     return Timetable(parse_lines(text), lambda name: machine_zone(Path("/"), name or zone), started_ms)
 
 
-def call(timetable: Timetable, now_ms: int) -> list[str]:
+def call(timetable: Timetable, now_ms: int, uptime_ms: int = 0) -> list[str]:
     """Advance, and take the due jobs."""
-    timetable.advance(now_ms)
+    timetable.advance(now_ms, uptime_ms)
     calls = [timetable.pending.popleft() for _ in range(len(timetable.pending))]
     assert {due_ms for _, due_ms in calls} <= {now_ms - now_ms % MINUTE_MS}
     return [line.job for line, _ in calls]
@@ -49,17 +49,17 @@ def test_minute_of_the_start_is_not_called():
 @pytest.mark.parametrize(("late_ms", "last_skipped"), [(1000, 2), (20_000, 3)])
 def test_minutes_of_a_freeze_are_listed_as_skipped(late_ms, last_skipped):
     """They are for the log."""
-    skipped = make_timetable().advance(NOON_MS + 3 * MINUTE_MS + late_ms).skipped
+    skipped = make_timetable().advance(NOON_MS + 3 * MINUTE_MS + late_ms, 0).skipped
     assert skipped == (NOON_MS, NOON_MS + last_skipped * MINUTE_MS)
 
 
 def test_pending_calls_survive_a_stop_but_expire_after_thirty_seconds():
     """No later minute begins."""
     timetable = make_timetable()
-    assert timetable.advance(NOON_MS).skipped is None
+    assert timetable.advance(NOON_MS, 0).skipped is None
     timetable.stop()
-    assert (timetable.advance(NOON_MS + 30_000).expired, len(timetable.pending)) == ((), 2)
-    assert (len(timetable.advance(NOON_MS + 30_001).expired), len(timetable.pending)) == (2, 0)
+    assert (timetable.advance(NOON_MS + 30_000, 0).expired, len(timetable.pending)) == ((), 2)
+    assert (len(timetable.advance(NOON_MS + 30_001, 0).expired), len(timetable.pending)) == (2, 0)
     assert call(timetable, NOON_MS + MINUTE_MS) == []
 
 
@@ -72,6 +72,30 @@ def test_step_back_repeats_fixed_times_only_beyond_three_hours(minutes, jobs):
     for minute in range(1 - minutes, 1):
         assert call(timetable, NOON_MS + minute * MINUTE_MS) == jobs
     assert call(timetable, NOON_MS + MINUTE_MS) == BOTH
+
+
+@pytest.mark.parametrize(
+    ("readings", "count"),
+    [
+        pytest.param([(120, 1), (2, 2), (60, 60)], 1, id="brief-error"),
+        pytest.param([(30, 1), (120, 2), (3, 3), (60, 60)], 1, id="two-steps-forward"),
+        pytest.param([(120, 1), (2, 2), (120, 3), (4, 4), (60, 60)], 1, id="two-errors"),
+        pytest.param([(60.5, 1), (2, 2), (60, 60)], 1, id="step-into-the-minute"),
+        pytest.param([(60.1, 1), (2, 2), (60, 60)], 1, id="called-at-the-wrong-time"),
+        pytest.param(
+            [(120, 1), (59, 2), (60, 3), (4, 4), (120, 5), (6, 6), (60, 60)], 1, id="repeated-twice"
+        ),
+        pytest.param([(120, 120), (59, 121), (60, 122)], 0, id="freeze"),
+        pytest.param([(120, 1), (59, 59.5), (60, 60.5)], 0, id="true-time-has-passed"),
+    ],
+)
+def test_fixed_time_that_a_step_skipped_is_called_once_unless_it_has_really_passed(readings, count):
+    """Each reading has the minutes since noon, by the clock and by the uptime. The job is due at 60."""
+    timetable = make_timetable("0 13 * * * LEADER_JOB=daily true")
+    called = []
+    for by_clock, by_uptime in [(0, 0), *readings]:
+        called += call(timetable, NOON_MS + int(by_clock * MINUTE_MS), int(by_uptime * MINUTE_MS))
+    assert called == ["daily"] * count
 
 
 def test_summer_time_is_followed_years_after_the_start(monkeypatch):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from leader.api.scheduler_call import DUE_VARIABLE
 from leader.base import clock
-from leader.base.durations import MINUTE_MS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 from leader.cron.time_zones import machine_zone
 from leader.scheduler.timetable import Timetable
 from tests.support.scheduler import parse_lines
@@ -30,7 +30,7 @@ class TimetableCron(Cron):
         timetable = Timetable(self._lines, lambda _: machine_zone(Path("/"), self.time_zone), clock.wall_ms())
         while True:
             sleep(min(1000, MINUTE_MS - clock.wall_ms() % MINUTE_MS) / 1000)
-            progress = timetable.advance(clock.wall_ms())
+            progress = timetable.advance(clock.wall_ms(), clock.now_ns() // MILLISECOND_NS)
             while timetable.pending:
                 line, due_ms = timetable.pending.popleft()
                 guard = partial(shell.run, ["leader-once", "-c", line.command])
