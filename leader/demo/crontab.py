@@ -12,6 +12,7 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.base.durations import SECOND_NS
+from leader.base.python_command import python_command
 from leader.demo.nodes import DemoNode, clean_environment
 from leader.tui.demo import DemoGuardRow, DemoTick
 
@@ -57,7 +58,7 @@ def script_command(program: str, *fallback_args: str) -> list[str]:
     If `program` is not installed there, the command line runs Python with `fallback_args` instead.
     """
     script = Path(sys.executable).with_name(program)
-    return [str(script)] if script.is_file() else [sys.executable, *fallback_args]
+    return [str(script)] if script.is_file() else [*python_command(), *fallback_args]
 
 
 class DemoCronScheduler:

@@ -20,6 +20,7 @@ from pathlib import Path
 from types import FrameType
 
 from leader.base.files import check_directory_owner, open_regular_file, read_stripped
+from leader.base.python_command import python_command
 from leader.demo.local_servers import LocalRedisServers
 from leader.errors import RedisServerUnusableError
 from leader.redis_client.executable import find_server
@@ -162,7 +163,7 @@ def _start(directory: Path, count: int) -> socket.socket:
         arguments = [str(directory), str(count), str(program), str(listener.fileno())]
         # The shell exits immediately, so the supervisor is reparented to init.
         subprocess.run(
-            ["/bin/sh", "-c", '"$0" "$@" &', sys.executable, "-c", _SUPERVISE, *arguments],
+            ["/bin/sh", "-c", '"$0" "$@" &', *python_command(), "-c", _SUPERVISE, *arguments],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

@@ -2,13 +2,13 @@
 
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 from leader.api.client import Client
 from leader.base.durations import format_duration
 from leader.base.files import read_stripped
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.base.python_command import python_command
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable
 
@@ -62,7 +62,7 @@ class DemoNode:
         environment["LEADER_RUNTIME_DIR"] = str(self.directory)
         environment[CRON_ROOT_VARIABLE] = NO_CRON_ROOT
         environment["LEADER_STATE_DIR"] = str(self.directory / "state")
-        command = [sys.executable, "-m", "leader", "agent", "--config", str(self._config)]
+        command = [*python_command(), "-m", "leader", "agent", "--config", str(self._config)]
         with self._log.open("ab") as log:
             self.process = subprocess.Popen(
                 command,

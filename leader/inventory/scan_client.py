@@ -9,12 +9,12 @@ import contextlib
 import json
 import os
 import socket
-import sys
 from dataclasses import asdict, field
 from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.base.python_command import python_command
 from leader.cron.container.scheduler_file import has_scheduler_file
 from leader.inventory.crontab_versions import CrontabVersions
 from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
@@ -72,7 +72,7 @@ async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
 async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subprocess.Process:
     try:
         return await asyncio.create_subprocess_exec(
-            *(sys.executable, "-I" if sys.flags.isolated else "-P", "-Xutf8", "-m", "leader.cli.scan", root),
+            *(*python_command(), "-Xutf8", "-m", "leader.cli.scan", root),
             stdin=connection.fileno(),
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command

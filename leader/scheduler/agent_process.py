@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import threading
 import time
 from contextlib import suppress
@@ -14,13 +13,13 @@ from leader.api.claims import OK, RETRY_DELAY_S, exchange, read_head
 from leader.base import clock
 from leader.base.durations import DAY_S, SECOND_NS
 from leader.base.paths import CRON_ROOT_VARIABLE
+from leader.base.python_command import python_command
 from leader.base.threads import start_with_signals_blocked
 from leader.errors import AgentUnreachable
 from leader.fastpath import build_request
 from leader.jobs.processes import die_with_parent
 
-LEADER_COMMAND = (sys.executable, "-I" if sys.flags.isolated else "-P", "-m", "leader")
-"""Both options keep the application's directory off the module path."""
+LEADER_COMMAND = (*python_command(), "-m", "leader")
 PAUSE_REASON = "its container is stopping"
 
 
