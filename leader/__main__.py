@@ -22,8 +22,10 @@ def main() -> None:
         run_fast(*sys.argv[1:2])
         if sys.argv[1:2] == ["agent"] and "--dev" not in sys.argv:
             block_sighup()
-        if sys.argv[1:2] in (["agent"], ["cron"]):
-            fork_if_pid1()
+        if sys.argv[1:2] == ["agent"]:
+            fork_if_pid1({})
+        if sys.argv[1:2] == ["cron"]:
+            prepare_scheduler()
         from leader.cli.main import main as command_line
 
         sys.exit(command_line())
@@ -119,7 +121,17 @@ def block_sighup() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})
 
 
-def fork_if_pid1() -> None:
+def prepare_scheduler() -> None:
+    """Keep the signals of `leader cron` pending until it can handle them, and give it an init if needed."""
+    import signal
+
+    from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS
+
+    signal.pthread_sigmask(signal.SIG_BLOCK, SCHEDULER_SIGNALS)
+    fork_if_pid1(FORWARDED_AS)
+
+
+def fork_if_pid1(forwarded_as: dict[int, int]) -> None:
     """Fork if this process is a container's PID 1, and continue in the child.
 
     The parent remains as the init process. Forking before the large imports keeps its memory use low.
@@ -127,7 +139,7 @@ def fork_if_pid1() -> None:
     if posix.getpid() == 1:
         from leader.cli.pid1 import fork_under_init
 
-        fork_under_init()
+        fork_under_init(forwarded_as)
 
 
 def run_and_exit(command: "Callable[[list[str]], int | None]") -> None:

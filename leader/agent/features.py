@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from leader.agent.counters import AgentEventCounters
@@ -20,7 +19,6 @@ from leader.catch_up.service import CatchUpService
 from leader.claims.runs import ReportRunOutcome
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
-from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.policy import CronHandoverPolicy, cron_report
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
@@ -130,7 +128,7 @@ class SupervisedHandoverPolicy:
 class AgentFeatures:
     """All supervised features. No method raises an exception, whatever state a feature is in."""
 
-    def __init__(self, config: Config, registry: NodeRegistry, socket: Path) -> None:
+    def __init__(self, config: Config, registry: NodeRegistry) -> None:
         """List the features; `FeatureWiring` starts them.
 
         Raises:
@@ -140,7 +138,6 @@ class AgentFeatures:
         self._scans_crontabs = configured_cron_root() is not None
         self._node = config.node.name
         self._registry = registry
-        self.is_replica = find_scheduler_crontab(str(socket)) is not None
         """Whether this agent belongs to `leader cron`."""
         self.is_config_refused = False
         """Whether a reload would refuse the configuration file, as `node/config_watcher.py` last found."""

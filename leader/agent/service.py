@@ -2,7 +2,7 @@
 
 SIGTERM or SIGINT hands over and exits; a second one exits immediately. SIGHUP validates the configuration
 and re-executes, keeping the sockets and locks and releasing no lease: the new process resumes the old one's
-leaderships (rule R5).
+leaderships (rule R5). The agent of `leader cron` stops only at a signal of its own (`base/replica.py`).
 """
 
 import asyncio
@@ -29,6 +29,7 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.files import FileLock
 from leader.base.logs import log
 from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
+from leader.base.replica import AGENT_SIGNALS, AGENT_STOP_SIGNAL, is_replica_agent
 from leader.config.model import Config
 from leader.election.configuration import compatibility_key
 from leader.election.shutdown import ShutdownPlan
@@ -55,8 +56,6 @@ DEFAULT_NOTIFY_INTERVAL_S = 5.0
 """How often to notify systemd during shutdown if its watchdog is disabled."""
 TIMEOUT_EXTENSION_US = 30_000_000
 """The timeout extension requested while waiting for hooks and jobs. Source: sd_notify(3)."""
-SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
-"""The signals that the agent handles. During a reload they stay pending for the new process."""
 
 FILE_CHECK_INTERVAL_NS = 5_000_000_000
 """How often to check that the socket still exists."""
@@ -79,6 +78,9 @@ class AgentProcessRunner:
         self._systemd = SystemdNotifier()
         self._next_tcp_listener = TcpListener()
         self._shutdown_plan: ShutdownPlan | None = None
+        self._stop_signals = {AGENT_STOP_SIGNAL} if is_replica_agent() else {signal.SIGTERM, signal.SIGINT}
+        self._signals = self._stop_signals | (AGENT_SIGNALS if is_replica_agent() else {signal.SIGHUP})
+        """The signals that the agent handles. During a reload they stay pending for the new process."""
         self._deferred_signals: set[signal.Signals] = set()
         self._pending_reload: tuple[Config, asyncio.Task[None]] | None = None
         """The configuration and the task of the latest `_prepare_handover`."""
@@ -205,7 +207,7 @@ class AgentProcessRunner:
             await asyncio.gather(*background, return_exceptions=True)
             await server.close()
         if is_reload := self._shutdown_plan is not None and self._shutdown_plan.is_reload:
-            await _block_signals()
+            await _block_signals(self._signals)
         log.info("agent re-executes" if is_reload else "agent stopped")
 
     async def _ping_systemd(self, agent: Agent) -> None:
@@ -259,14 +261,16 @@ class AgentProcessRunner:
 
     def _install_signal_handlers(self, agent: Agent, resources: SocketsAndLocks) -> None:
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
+        for number in self._signals - self._stop_signals - {signal.SIGHUP}:
+            loop.add_signal_handler(number, lambda: None)  # hooks would inherit SIG_IGN
+        for number in self._stop_signals:
             loop.add_signal_handler(number, self._stop, agent, number)
         loop.add_signal_handler(signal.SIGHUP, self._restart, agent, resources)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, self._signals)
 
     def _stop(self, agent: Agent, number: signal.Signals) -> None:
         is_second = self._shutdown_plan is not None and not self._shutdown_plan.is_reload
-        if is_second or self._deferred_signals & {signal.SIGTERM, signal.SIGINT}:
+        if is_second or self._deferred_signals & self._stop_signals:
             log.warning(
                 "second signal: the agent exits immediately, and its leaderships end within one lease"
             )
@@ -373,13 +377,13 @@ async def _watch_configuration(agent: Agent, load: Callable[[], Config]) -> None
     await watch_configuration(agent.config.source, load, agent.status.running_quorum, sleep, publish)
 
 
-async def _block_signals() -> None:
+async def _block_signals(numbers: set[signal.Signals]) -> None:
     """Block signals before the agent re-executes itself, so that they stay pending for the new program.
 
     Then yield to the event loop three times, so that it handles any signal that has already arrived. No
     subprocess starts after this, so none inherits the signal mask.
     """
-    signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+    signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
     for _ in range(3):
         await asyncio.sleep(0)
 

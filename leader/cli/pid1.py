@@ -23,10 +23,10 @@ FORWARDED_SIGNALS = frozenset(
 AWAITED_SIGNALS = FORWARDED_SIGNALS | {signal.SIGCHLD}
 
 
-def fork_under_init() -> None:
+def fork_under_init(forwarded_as: dict[int, int]) -> None:
     """Fork so that the parent acts as a container's init process (PID 1); return only in the child.
 
-    The parent forwards signals and exits with the child's status.
+    The parent forwards signals and exits with the child's status. `forwarded_as` replaces some of them.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED_SIGNALS)
     child = os.fork()
@@ -39,7 +39,7 @@ def fork_under_init() -> None:
         if signal_info.si_signo == signal.SIGCHLD:
             code = _reap(child)
         elif signal_info.si_code <= 0:  # sent by a process; terminal signals reach the child directly
-            os.kill(child, signal_info.si_signo)
+            os.kill(child, forwarded_as.get(signal_info.si_signo, signal_info.si_signo))
     os._exit(code)
 
 

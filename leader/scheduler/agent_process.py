@@ -14,6 +14,7 @@ from leader.base import clock
 from leader.base.durations import DAY_S, SECOND_NS
 from leader.base.paths import CRON_ROOT_VARIABLE
 from leader.base.python_command import python_command
+from leader.base.replica import AGENT_SIGNALS, SCHEDULER_PID_VARIABLE
 from leader.base.threads import start_with_signals_blocked
 from leader.errors import AgentUnreachable
 from leader.fastpath import build_request
@@ -36,6 +37,7 @@ class AgentProcess:
         """Whether the node has handed over, and no scheduled, late or manual run is left on it."""
         self._socket = socket
         environment = {**os.environ, "LEADER_SOCKET": socket, "LEADER_STATE_DIR": str(state_directory)}
+        environment[SCHEDULER_PID_VARIABLE] = str(os.getpid())
         environment.pop(CRON_ROOT_VARIABLE, None)  # this crontab can always be scanned
         self.process = subprocess.Popen(  # noqa: S603 - this program
             [*LEADER_COMMAND, "agent"],
@@ -64,4 +66,4 @@ def _prepare_child() -> None:
     # Under a supervisor, the container outlives a killed scheduler. Its agent would lead without a cron.
     # After SIGKILL, the next agent gets the locks at once, and resumes the lease (R5).
     die_with_parent()
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})  # until the agent can handle a reload
+    signal.pthread_sigmask(signal.SIG_BLOCK, AGENT_SIGNALS)

@@ -13,6 +13,7 @@ from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_MS, SECOND_NS
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
+from leader.base.replica import AGENT_STOP_SIGNAL, RELOAD_SIGNALS, SCHEDULER_SIGNALS
 from leader.cron.container.container_log import SCHEDULER_NAME, ContainerLog
 from leader.cron.container.logged_calls import CallMonitor, LoggedCall, describe_exit
 from leader.cron.container.scheduler_context import scheduler_job_context
@@ -27,10 +28,10 @@ from leader.jobs.signal_pipe import SignalPipe
 from leader.model.gap import MAX_CALL_DELAY_MS
 from leader.model.schedule import TimeZone
 from leader.scheduler.agent_process import LEADER_COMMAND, AgentProcess
+from leader.scheduler.stop_requests import StopRequests
 from leader.scheduler.timetable import DueCall, ScheduledLine, Timetable
 
-STOP_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
-HANDLED_SIGNALS = STOP_SIGNALS | {signal.SIGHUP, signal.SIGCHLD}
+HANDLED_SIGNALS = SCHEDULER_SIGNALS | {signal.SIGCHLD}
 MAX_SLEEP_MS = SECOND_MS
 """A timeout does not follow a step of the clock, so a longer sleep could overshoot the minute."""
 STOP_POLL_MS = 20
@@ -55,12 +56,12 @@ class Scheduler:
         self._log = ContainerLog()
         self._monitor = CallMonitor(self._log, signals)
         self._jobs_with_inner_guard = {line.job for line in lines if line.has_inner_guard}
-        self._stop_requests = 0
+        self._stop_requests = StopRequests()
 
     def run(self) -> int:
         """Call the lines until a stop signal arrives or the agent exits, and return the exit code."""
         raise_limit()  # each call has two pipes
-        while not (self._stop_requests or self._has_agent_exited()):
+        while not (self._stop_requests.count or self._has_agent_exited()):
             self._step(MAX_SLEEP_MS)
         self._timetable.stop()
         self._drain()
@@ -76,7 +77,9 @@ class Scheduler:
         """Wait for the next event, and make at most one call."""
         timeout_ms = min(timeout_ms, MINUTE_MS - clock.wall_ms() % MINUTE_MS)
         numbers = self._monitor.poll(0 if self._timetable.pending else timeout_ms)
-        self._stop_requests += sum(number in STOP_SIGNALS for number in numbers)
+        self._stop_requests.add(numbers, clock.now_ns())
+        if not RELOAD_SIGNALS.isdisjoint(numbers):
+            self._log.add_message("the crontab is not reloaded: to change it, replace this container")
         if signal.SIGHUP in numbers:
             self._agent.process.send_signal(signal.SIGHUP)
         progress = self._timetable.advance(clock.wall_ms(), clock.now_ns() // MILLISECOND_NS)
@@ -131,7 +134,7 @@ class Scheduler:
         """
 
         def is_cancelled() -> bool:
-            return self._stop_requests > 1 or self._has_agent_exited()
+            return self._stop_requests.count > 1 or self._has_agent_exited()
 
         for call in self._monitor.calls:
             if not call.job:
@@ -191,12 +194,12 @@ class Scheduler:
             call.send_signal(number)
 
     def _stop_agent(self) -> int:
-        process, requests = self._agent.process, self._stop_requests
-        process.terminate()
-        self._wait_until(lambda: self._has_agent_exited() or self._stop_requests > requests)
+        process, requests = self._agent.process, self._stop_requests.count
+        process.send_signal(AGENT_STOP_SIGNAL)
+        self._wait_until(lambda: self._has_agent_exited() or self._stop_requests.count > requests)
         process.kill()
         # An agent that is still starting has no handler for the signal yet.
-        return 0 if process.wait() in (0, -signal.SIGTERM) else self._report_agent_exit()
+        return 0 if process.wait() in (0, -AGENT_STOP_SIGNAL) else self._report_agent_exit()
 
     def _report_agent_exit(self) -> int:
         code = self._agent.process.returncode

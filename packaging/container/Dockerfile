@@ -23,5 +23,7 @@ VOLUME ["/run/leader", "/var/lib/leader"]
 USER 900
 # Checks only the agent: a Redis outage is no reason to replace the container.
 HEALTHCHECK --interval=10s --timeout=8s --start-period=30s CMD ["leader", "health", "--live"]
+# A base image may name another signal.
+STOPSIGNAL SIGTERM
 ENTRYPOINT ["leader"]
 CMD ["agent"]

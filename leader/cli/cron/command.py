@@ -6,12 +6,14 @@ process, which keeps typer, the doctor and the parsers out of its memory.
 
 import gc
 import os
+import signal
 import sys
 from contextlib import suppress
 
 from leader.base import clock
 from leader.base.paths import choose_client_socket
 from leader.base.plurals import format_count
+from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS, STOP_SIGNALS
 from leader.base.sanitize import printable
 from leader.cron.container.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
 from leader.cron.isolation import IsolatedFailure, map_isolated
@@ -20,7 +22,7 @@ from leader.jobs.options import parse_arguments
 from leader.jobs.signal_pipe import SignalPipe
 from leader.scheduler.agent_process import AgentProcess
 from leader.scheduler.directories import choose_runtime_paths, choose_state_directory, lock_runtime_directory
-from leader.scheduler.service import HANDLED_SIGNALS, STOP_SIGNALS, Scheduler
+from leader.scheduler.service import HANDLED_SIGNALS, Scheduler
 from leader.scheduler.timetable import ScheduledLine
 
 MAX_CHECK_CPU_S, CHECK_TIMEOUT_S = 15.0, 300.0
@@ -43,6 +45,7 @@ def main(arguments: list[str]) -> int | None:
         raise UsageError("name one crontab, as in: leader cron /app/crontab")
     gc.enable()  # the entry point disables it during the imports
     if "--check" in parsed.values:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, SCHEDULER_SIGNALS)
         socket = os.path.abspath(choose_client_socket(os.environ))  # noqa: PTH100 - a string
         _, lines, warnings = _check(files[0], socket, needs_configuration=False)
         for warning in warnings:
@@ -50,6 +53,7 @@ def main(arguments: list[str]) -> int | None:
         print(f"{printable(files[0])} is valid, and has {format_count(len(lines), 'scheduled line')}")
         return 0
     with SignalPipe(set(HANDLED_SIGNALS)) as signals:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, SCHEDULER_SIGNALS)
         return _serve(files[0], signals)
 
 
@@ -57,7 +61,7 @@ def _serve(file: str, signals: SignalPipe) -> int:
     started_ms = clock.wall_ms()
     paths = choose_runtime_paths(os.environ)
     crontab, lines, _ = _check(file, str(paths.socket), needs_configuration=True)
-    if not STOP_SIGNALS.isdisjoint(signals.wait(clock.now_ns())):
+    if not {*STOP_SIGNALS, *FORWARDED_AS.values()}.isdisjoint(signals.wait(clock.now_ns())):
         return 0
     lock = lock_runtime_directory(paths)
     try:
