@@ -5,23 +5,42 @@ are therefore recreated. Existing connections stay open.
 """
 
 import socket
+import stat
 from dataclasses import dataclass
 from pathlib import Path
 
 from leader.base.files import FileLock
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.base.replica import is_replica_agent
 from leader.config.model import ApiConfig
 from leader.election.store import make_directory
 from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
+from leader.server.peers import has_peer_credentials, is_private_socket
 
 WORLD_WRITABLE = 0o002
+PRIVATE_SOCKET_MODE = 0o600
+
+
+def socket_mode(api: ApiConfig) -> int:
+    """Return the socket's mode. Under gVisor, a replica's jobs need a private one: see `identify_peer`."""
+    return PRIVATE_SOCKET_MODE if is_replica_agent() and not has_peer_credentials() else api.socket_mode
+
+
+def adopt_socket(inherited: socket.socket, path: Path, api: ApiConfig, gid: int | None) -> socket.socket:
+    """Return the listening socket after a reload, with the configured mode and group."""
+    if has_peer_credentials() or is_private_socket(path) or socket_mode(api) & (stat.S_IWGRP | stat.S_IWOTH):
+        apply_permissions(path, api, gid)
+        return inherited
+    # From now on, the mode proves who a client is. But other users may already wait in this socket's backlog.
+    inherited.close()
+    return bind_socket(path, socket_mode(api), gid)
 
 
 def apply_permissions(path: Path, api: ApiConfig, gid: int | None) -> None:
     """Apply the configured mode and group to the socket, logging any failure."""
     try:
-        set_permissions(path, api.socket_mode, gid)
+        set_permissions(path, socket_mode(api), gid)
     except OSError as error:
         log.error("the permissions of %s cannot be changed (%s)", path, error.strerror)
 
@@ -139,7 +158,7 @@ class RuntimeFileRestorer:
             self._resources.locks = tuple(locks)  # keeps this lock if the next one fails
         if self._is_socket_lost():
             self._resources.listening = bind_socket(
-                self._paths.socket, self._api.socket_mode, self._resources.gid
+                self._paths.socket, socket_mode(self._api), self._resources.gid
             )
             self._socket = _inode(self._paths.socket)
 

@@ -117,9 +117,8 @@ class AgentProcessRunner:
             os.set_inheritable(listening, False)
             pairs = zip(self._paths.locked, descriptors, strict=True)
             locks = tuple(FileLock.inherited(*pair) for pair in pairs)
-            runtime_files.apply_permissions(self._paths.socket, api, gid)
             return SocketsAndLocks(
-                socket.socket(fileno=listening),
+                runtime_files.adopt_socket(socket.socket(fileno=listening), self._paths.socket, api, gid),
                 self._inherited_tcp_listener(),
                 locks,
                 is_inherited=True,
@@ -134,7 +133,7 @@ class AgentProcessRunner:
         locks = tuple(FileLock(path) for path in self._paths.locked)
         tcp_listener = TcpListener.open(api.listen)
         return SocketsAndLocks(
-            bind_socket(self._paths.socket, api.socket_mode, gid), tcp_listener, locks, gid=gid
+            bind_socket(self._paths.socket, runtime_files.socket_mode(api), gid), tcp_listener, locks, gid=gid
         )
 
     def _inherited_tcp_listener(self) -> TcpListener:
@@ -183,7 +182,7 @@ class AgentProcessRunner:
                 }
             },
         )
-        server.serve(resources.listening)
+        server.serve(resources.listening, self._paths.socket)
         if resources.tcp_listener.listening is not None:
             server.serve_remotely(resources.tcp_listener.listening, remote_limits)
         self._systemd.notify(
@@ -254,7 +253,7 @@ class AgentProcessRunner:
                 continue
             finally:
                 if resources.listening is not before:
-                    server.serve(resources.listening)
+                    server.serve(resources.listening, self._paths.socket)
             log.warning("%s or its directory was removed and has been recreated", self._paths.socket)
 
     # Signals.

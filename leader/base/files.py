@@ -223,3 +223,8 @@ def lock_file(path: Path) -> Path:
     """Return the path of the lock file for `path`."""
     is_directory = os.path.isdir(path)  # noqa: PTH112 - returns False if permission is denied
     return path / "lock" if is_directory else path.with_name(f"{path.name}.lock")
+
+
+def is_private(status: os.stat_result) -> bool:
+    """Return whether a file or directory belongs to this user, and no other user can write to it."""
+    return status.st_uid == os.geteuid() and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)

@@ -6,10 +6,10 @@ import zlib
 from collections.abc import Mapping
 from pathlib import Path
 
-from leader.base.files import FileLock, check_directory_owner
+from leader.base.files import FileLock, check_directory_owner, is_private
 from leader.base.immutable import immutable
 from leader.base.paths import agent_runtime_directory, agent_socket
-from leader.cron.container.scheduler_file import is_private, scheduler_file
+from leader.cron.container.scheduler_file import scheduler_file
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
 
 TEMPORARY_DIRECTORY = Path("/tmp")  # noqa: S108 - the owner of the subdirectory is checked

@@ -9,6 +9,7 @@ import contextlib
 import select
 import socket
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Protocol
 
 import h11
@@ -23,13 +24,15 @@ from leader.server.http import (
     start_of_stream,
 )
 from leader.server.limits import ClientId, FairRequestScheduler, HttpServerLimits
-from leader.server.peers import PeerCredentials, read_peer_credentials
+from leader.server.peers import PeerCredentials, identify_peer
 
 
 class HttpConnectionCallbacks(Protocol):
     """The callbacks through which an HTTP connection gets responses and reports its state to the server."""
 
     limits: HttpServerLimits
+    path: Path | None
+    """The file of the listening socket, if it has one."""
     turns: FairRequestScheduler
     buffer: bytearray
     """Temporary receive buffer shared by all connections."""
@@ -88,7 +91,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         client = transport.get_extra_info("socket")
         with contextlib.suppress(OSError):
             client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self._limits.sent_bytes)
-            self.peer = read_peer_credentials(client)
+        self.peer = identify_peer(client, self._owner.path)
         self._owner.opened(self)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature

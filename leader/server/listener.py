@@ -10,6 +10,7 @@ import socket
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS
@@ -105,7 +106,9 @@ class HttpListener:
         limits: HttpServerLimits,
         privileges: ClientPrivileges,
         accounts: AccountDirectory,
+        path: Path | None,
     ) -> None:
+        self.path = path
         self.limits = limits
         self._callbacks = callbacks
         self._accounts = accounts

@@ -8,8 +8,10 @@ import os
 import socket
 import struct
 from collections.abc import Collection
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+from leader.base.files import is_private
 from leader.base.immutable import immutable
 from leader.base.setting_commands import add_job_user_command
 
@@ -69,6 +71,41 @@ def read_peer_credentials(sock: socket.socket) -> PeerCredentials:
     return PeerCredentials(pid, uid, gid, supplementary_groups(sock) | {gid})
 
 
+def has_peer_credentials() -> bool:
+    """Return whether this kernel tells a server who its clients are. gVisor does not."""
+    one, other = socket.socketpair()
+    with one, other:
+        try:
+            read_peer_credentials(one)
+        except OSError as error:
+            return error.errno != errno.ENOPROTOOPT
+    return True
+
+
+def identify_peer(client: socket.socket, path: Path | None) -> PeerCredentials | None:
+    """Return the credentials of a client of the socket at `path`, or None if nothing proves them.
+
+    gVisor lacks `SO_PEERGROUPS`. The obvious cure is to do without the groups. But there, `SO_PEERCRED` names
+    the process that asks, so every client would pass for the agent itself.
+
+    gVisor does enforce file modes. If only this user and root can open the socket, the client is one of them.
+    """
+    try:
+        return read_peer_credentials(client)
+    except OSError as error:
+        if error.errno == errno.ENOPROTOOPT and path is not None and is_private_socket(path):
+            return PeerCredentials(0, os.geteuid(), os.getegid(), frozenset())
+        return None
+
+
+def is_private_socket(path: Path) -> bool:
+    """Return whether only this user and root can connect to a socket."""
+    try:
+        return is_private(path.lstat())
+    except OSError:
+        return False
+
+
 def supplementary_groups(sock: socket.socket) -> frozenset[int]:
     """Return the supplementary group IDs of the process at the other end of a Unix socket.
 
@@ -90,7 +127,10 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
     the process had when it connected.
     """
     if peer is None:
-        return "the caller cannot be identified: use the Unix socket"
+        return (
+            "the caller cannot be identified: use the Unix socket, "
+            "and under gVisor set [api] socket_mode to 0600"
+        )
     if peer.uid in (0, os.geteuid()) or peer.api_group_id in peer.groups:
         return ""
     user = peer.user

@@ -7,6 +7,7 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
+from pathlib import Path
 from typing import Generic, TypeVar
 
 from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response
@@ -58,10 +59,11 @@ class ApiServer:
         self._coalescer: RequestCoalescer[HttpResponse] = RequestCoalescer()
         self._remote_lock = asyncio.Lock()
 
-    def serve(self, listening: socket.socket) -> None:
+    def serve(self, listening: socket.socket, path: Path | None = None) -> None:
         """Serve the full API on a Unix socket that is already listening.
 
-        Must be called on the running event loop.
+        Must be called on the running event loop. Where the kernel cannot identify the clients, the mode of
+        the socket's file `path` may.
         """
         self._serve(
             listening,
@@ -71,6 +73,7 @@ class ApiServer:
                 is_exempt_from_quota=lambda peer: not self._permissions.control_denial_reason(peer),
                 may_run_jobs=lambda peer: not self._permissions.claim_denial_reason(peer),
             ),
+            path,
         )
 
     def serve_remotely(self, listening: socket.socket, limits: HttpServerLimits = TCP_LIMITS) -> None:
@@ -90,9 +93,10 @@ class ApiServer:
         respond: Callable[[HttpRequest], HttpResponse],
         limits: HttpServerLimits,
         privileges: ClientPrivileges,
+        path: Path | None = None,
     ) -> None:
         callbacks = RequestCallbacks(respond, self._router.on_slow_lookup)
-        listener = HttpListener(listening, callbacks, limits, privileges, self._permissions.accounts)
+        listener = HttpListener(listening, callbacks, limits, privileges, self._permissions.accounts, path)
         self._listeners.append(listener)
         listener.start()
 

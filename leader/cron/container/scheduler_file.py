@@ -9,11 +9,10 @@ account has written. So the file counts only for its own user, and only if nobod
 
 import json
 import os
-import stat
 from dataclasses import asdict
 from pathlib import Path
 
-from leader.base.files import open_regular_file, replace
+from leader.base.files import is_private, open_regular_file, replace
 from leader.base.immutable import immutable
 from leader.cron.daemon import process_start_time
 
@@ -91,8 +90,3 @@ def explain_ignored_scheduler(socket: str) -> str:
     if not (is_private(status) and is_private(directory)):
         return f"other users can change the crontab's copy in {path.parent}: replace this container"
     return ""
-
-
-def is_private(status: os.stat_result) -> bool:
-    """Return whether a file or directory belongs to this user, and no other user can write to it."""
-    return status.st_uid == os.geteuid() and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
