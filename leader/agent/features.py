@@ -138,7 +138,6 @@ class AgentFeatures:
         self._scans_crontabs = configured_cron_root() is not None
         self._node = config.node.name
         self._registry = registry
-        """Whether this agent belongs to `leader cron`."""
         self.is_config_refused = False
         """Whether a reload would refuse the configuration file, as `node/config_watcher.py` last found."""
         self.hosts_server = False

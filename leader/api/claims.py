@@ -96,6 +96,8 @@ class JobInvocation:
         self.nonce = (MANUAL_NONCE_PREFIX if manual else "") + os.urandom(16).hex()
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
         self.claim_action = "start" if manual else "claim"
+        self.is_logged_by_caller = False
+        """Whether `leader cron` logs the run's start and end, so that the agent must not."""
 
     def backdate(self, due_ms: int) -> None:
         """Make this call count as made at the Unix time `due_ms`, a few seconds ago."""
@@ -115,6 +117,8 @@ class JobInvocation:
         """
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **payload}
+        if self.is_logged_by_caller:
+            content["logged_by_caller"] = True
         body = _literal(content)
         return build_request("POST", f"/v1/jobs/{self.job}/{action}", body.encode())
 

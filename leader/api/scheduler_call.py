@@ -1,4 +1,4 @@
-"""The guard's side of a call by `leader cron`: it learns its scheduled time, and reports its start.
+"""The guard's side of a call by `leader cron`: it learns its scheduled time, and reports its run.
 
 A system cron does not say for which minute it calls a line, so a guard dates a call by its own start. In a
 burst on a small container, that can be 20 s late. The next run is then within the gap, and counts as the same
@@ -14,7 +14,7 @@ from leader.api.claims import JobInvocation
 from leader.errors import Undecided, suppress
 from leader.model.gap import MAX_CALL_DELAY_MS
 
-DUE_VARIABLE, START_PIPE_VARIABLE = "LEADER_CRON_DUE_MS", "LEADER_CRON_START_FD"
+DUE_VARIABLE, REPORT_PIPE_VARIABLE = "LEADER_CRON_DUE_MS", "LEADER_CRON_REPORT_FD"
 
 
 class SchedulerCall:
@@ -22,8 +22,8 @@ class SchedulerCall:
 
     def __init__(self) -> None:
         self._due_ms = _take_number(DUE_VARIABLE)
-        self._start_pipe = _take_number(START_PIPE_VARIABLE)
-        self.is_from_scheduler = bool(self._start_pipe)
+        self._report_pipe = _take_number(REPORT_PIPE_VARIABLE)
+        self.is_from_scheduler = bool(self._report_pipe)
 
     def apply_due_time(self, call: JobInvocation) -> None:
         """Date a call by its scheduled time, from which its wait then counts too.
@@ -41,11 +41,19 @@ class SchedulerCall:
             )
         call.backdate(self._due_ms)
 
-    def report_start(self) -> None:
+    def report_start(self, job: str) -> None:
         """Tell the scheduler that the job starts here. After any other decision, the guard just exits."""
-        if self._start_pipe:
-            with suppress(OSError), open(self._start_pipe, "wb") as pipe:  # noqa: PTH123 - a descriptor
-                pipe.write(b"\n")
+        self._send(f"{job} started")
+
+    def report_end(self, job: str, state: str, code: int, duration_ms: int) -> None:
+        """Tell the scheduler the result. The line's exit code would not show a stop or an interruption."""
+        self._send(f"{job} {state} {code} {duration_ms}")
+
+    def _send(self, report: str) -> None:
+        if self._report_pipe:
+            with suppress(OSError):
+                os.set_inheritable(self._report_pipe, False)  # the job must not get it
+                os.write(self._report_pipe, f"{report}\n".encode())
 
 
 def _take_number(variable: str) -> int:

@@ -262,6 +262,7 @@ class ClaimRoutes:
             by_hand=by_hand,
             has_catch_up=not body.flag("no_catch_up"),
             has_rerun=parse_settings(body)[RERUN] > 0,
+            is_logged_by_caller=body.flag("logged_by_caller"),
         )
 
     async def _await_decision(self, request: JobClaimRequest, claimant: _Claimant) -> HttpResponse:
@@ -389,12 +390,13 @@ class ClaimRoutes:
         ended, output = self._parse_run(job, body, state), body.binary("output", MAX_REPORTED_OUTPUT_BYTES)
         truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
         cause, time_limit_ms = _parse_stop_cause(body), body.number("time_limit_ms", 0)
+        is_logged_by_caller = body.flag("logged_by_caller")
         settings = parse_settings(body)
 
         def record() -> asyncio.Event:
             # The details are sent first, because alerts depend on them. The result does not wait for them.
             self._callbacks.stop_requests.record_result_details(ended, cause, time_limit_ms, settings)
-            written = self._jobs.runs.report_end(ended)
+            written = self._jobs.runs.report_end(ended, is_logged_by_caller=is_logged_by_caller)
             if body.has("output") and peer is not None:
                 self._callbacks.store_output(ended, output[-MAX_OUTPUT_BYTES:], peer, truncated=truncated)
             return written

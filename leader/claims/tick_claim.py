@@ -94,6 +94,8 @@ class JobClaimRequest:
     """Whether the call has `LEADER_RERUN` or `--rerun`."""
     repeated_nonce: str = ""
     """For a late call, the interrupted run that it would repeat. That run had `LEADER_RERUN` itself."""
+    is_logged_by_caller: bool = False
+    """Whether `leader cron` logs the start."""
 
     @property
     def is_late(self) -> bool:

@@ -24,7 +24,6 @@ from leader.errors import AgentAlreadyRunningError, UsageError
 from leader.jobs.options import parse_arguments
 from leader.redis_client.factory import make_instances
 
-LOG_STYLES = ("text", "json")
 DEV_LEASE = "2s"
 FIRST_NODE = "a"
 
@@ -44,7 +43,7 @@ def main(arguments: list[str]) -> int | None:
         raise UsageError(f"agent takes no {argument!r}: see `leader agent --help`")
     options = parsed.values
     config = options.get("--config", options.get("-c", ""))
-    style = options.get("--log", LOG_STYLES[0]).lower()
+    style = parsed.log_style()
     return serve(
         config, options.get("--node", ""), options.get("--socket", ""), style, dev="--dev" in options
     )
@@ -52,8 +51,6 @@ def main(arguments: list[str]) -> int | None:
 
 def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> int:
     """Run this node's agent until it stops, and return its exit code."""
-    if log_style not in LOG_STYLES:
-        raise UsageError(f"--log {log_style} is not a log format: use text or json")
     set_up(log_style)
     if dev:
         if config:

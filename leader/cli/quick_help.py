@@ -32,6 +32,7 @@ def agent(
 def cron(
     file: str = typer.Argument(help="The crontab, without a user column.", metavar="FILE"),
     check: bool = typer.Option(False, "--check", help="Only check the crontab, as in an image's build."),
+    log_style: str = typer.Option("text", "--log", help="The format of log lines.", metavar="text|json"),
 ) -> None:
     """Run a crontab and the agent as a container's main process. Each job runs in one of the replicas.
 

@@ -84,6 +84,8 @@ class ClaimedJobRun:
     def __init__(
         self, call: JobInvocation, response: Headers, command: list[str], options: JobRunOptions
     ) -> None:
+        self.result: tuple[str, int, int] | None = None
+        """The state, exit code and duration in milliseconds, once the run has ended."""
         self._call = call
         self._command = command
         self._options = options
@@ -184,7 +186,7 @@ class ClaimedJobRun:
         if self._call.is_manual and code == CTRL_C_EXIT_CODE:
             self._report_stop(StopCause.CTRL_C, code)
         else:
-            report_end(self._report, "interrupted", code)
+            self._report_end("interrupted", code)
         return code
 
     def _run_attempts(self) -> JobAttempt | None:
@@ -253,7 +255,7 @@ class ClaimedJobRun:
         if is_cancelled:  # see `JobHistoryEntry.is_cancelled`
             self._report_stop(StopCause.CTRL_C, CTRL_C_EXIT_CODE if code == STOPPED_EXIT_CODE else code)
         else:
-            report_end(self._report, self._failure_state(attempt) if code else "done", code)
+            self._report_end(self._failure_state(attempt) if code else "done", code)
         if relay:
             relay.wait_drained()
         return code
@@ -267,7 +269,11 @@ class ClaimedJobRun:
         self._report.stop_cause = cause
         if cause == StopCause.TIME_LIMIT:
             self._report.time_limit_ms = self._options.settings[MAX_RUN]
-        report_end(self._report, "stopped", code)
+        self._report_end("stopped", code)
+
+    def _report_end(self, state: str, code: int) -> None:
+        self.result = state, code, self._report.duration_ms
+        report_end(self._report, state, code)
 
     def _request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
         """Send the agent a request about this run. Return its response, or None if it must be repeated."""

@@ -15,7 +15,7 @@ import pwd
 import stat
 
 from leader.api.job_settings import GAP, JOB_SETTINGS
-from leader.api.scheduler_call import START_PIPE_VARIABLE
+from leader.api.scheduler_call import REPORT_PIPE_VARIABLE
 from leader.base import clock
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, Refused, UsageError, suppress
@@ -65,7 +65,7 @@ def main(arguments: list[str]) -> int:
             print_error(PROGRAM, USAGE)
             return EXIT_USAGE
     line, args = os.fsencode(arguments[-1]), ParsedArguments()
-    is_mailed = manual_job is None and START_PIPE_VARIABLE not in os.environ
+    is_mailed = manual_job is None and REPORT_PIPE_VARIABLE not in os.environ
     try:
         args = args_for_line(line, dict(os.environ))
         if manual_job is not None:

@@ -133,6 +133,7 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     call = JobInvocation(path, job_argument(args), election, manual=options.is_manual)
     scheduler_call = SchedulerCall()
     scheduler_call.apply_due_time(call)
+    call.is_logged_by_caller = scheduler_call.is_from_scheduler
     if os.isatty(2) and options.is_forced:
         print_error(program, f"warning: {force_warning(fetch_running_copies(call))}")
     if "--late" in args.values:
@@ -147,8 +148,13 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
         advice = manual_run_advice(call, has_ssh=not scheduler_call.is_from_scheduler)
         raise Undecided(f"{error}; {advice}") from None
     if is_granted:
-        scheduler_call.report_start()
-        return run_class(call, response, args.command, options).run()
+        scheduler_call.report_start(call.job)
+        run = run_class(call, response, args.command, options)
+        try:
+            return run.run()
+        finally:
+            if run.result:
+                scheduler_call.report_end(call.job, *run.result)
     # Exit code 0 would tell a caller that retries, such as systemd, that the job has now succeeded.
     if "leader-failed-code" in response and "--skipped-exit" not in args.values:
         code = int(response["leader-failed-code"])

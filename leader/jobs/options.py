@@ -42,6 +42,17 @@ class ParsedArguments:
             raise UsageError(f"{option} is {text!r}: use a number from 0 to {MAX_EXIT_CODE}")
         return int(text)
 
+    def log_style(self) -> str:
+        """Return the value of `--log`, by default "text".
+
+        Raises:
+            UsageError: there is no such format.
+        """
+        style = self.values.get("--log", "text").lower()
+        if style not in ("text", "json"):
+            raise UsageError(f"--log {style} is not a log format: use text or json")
+        return style
+
 
 def parse_job_arguments(
     arguments: list[str], with_value: tuple[str, ...], flags: tuple[str, ...]

@@ -16,6 +16,7 @@ from leader.base.paths import CRON_ROOT_VARIABLE
 from leader.base.python_command import python_command
 from leader.base.replica import AGENT_SIGNALS, SCHEDULER_PID_VARIABLE
 from leader.base.threads import start_with_signals_blocked
+from leader.cron.container.output_pipe import CLOSED
 from leader.errors import AgentUnreachable
 from leader.fastpath import build_request
 from leader.jobs.processes import die_with_parent
@@ -27,7 +28,7 @@ PAUSE_REASON = "its container is stopping"
 class AgentProcess:
     """Starts the agent, and asks it to hand over."""
 
-    def __init__(self, socket: str, state_directory: Path) -> None:
+    def __init__(self, socket: str, state_directory: Path, log_style: str) -> None:
         """Start the agent. This process must not have a second thread yet.
 
         Raises:
@@ -39,13 +40,19 @@ class AgentProcess:
         environment = {**os.environ, "LEADER_SOCKET": socket, "LEADER_STATE_DIR": str(state_directory)}
         environment[SCHEDULER_PID_VARIABLE] = str(os.getpid())
         environment.pop(CRON_ROOT_VARIABLE, None)  # this crontab can always be scanned
+        # Neither a traceback nor a hook's output is JSON, so in that format the scheduler relays all lines.
+        self.output_pipe, output = os.pipe() if log_style == "json" else (CLOSED, None)
         self.process = subprocess.Popen(  # noqa: S603 - this program
-            [*LEADER_COMMAND, "agent"],
+            [*LEADER_COMMAND, "agent", "--log", log_style],
             stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
             env=environment,
             start_new_session=True,  # it must outlast the jobs, so a signal to our group must not reach it
             preexec_fn=_prepare_child,  # noqa: PLW1509 - see the docstring
         )
+        if output is not None:
+            os.close(output)
 
     def begin_handover(self) -> None:
         """Pause the node in the background, and set `is_drained` when its runs have ended."""

@@ -14,8 +14,10 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_MS, SECOND_N
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
 from leader.base.replica import AGENT_STOP_SIGNAL, RELOAD_SIGNALS, SCHEDULER_SIGNALS
-from leader.cron.container.container_log import SCHEDULER_NAME, ContainerLog
+from leader.cron.container.container_log import ContainerLog
+from leader.cron.container.log_formats import LOG_STYLE_VARIABLE, run_fields
 from leader.cron.container.logged_calls import CallMonitor, LoggedCall, describe_exit
+from leader.cron.container.output_pipe import CLOSED
 from leader.cron.container.scheduler_context import scheduler_job_context
 from leader.cron.container.scheduler_file import (
     SchedulerCrontab,
@@ -50,11 +52,12 @@ class Scheduler:
         started_ms: int,
         agent: AgentProcess,
         signals: SignalPipe,
+        log: ContainerLog,
     ) -> None:
         self._crontab, self._agent = crontab, agent
         self._timetable = Timetable(lines, partial(_zone_of, crontab), started_ms)
-        self._log = ContainerLog()
-        self._monitor = CallMonitor(self._log, signals)
+        self._log = log
+        self._monitor = CallMonitor(log, signals, agent.output_pipe)
         self._jobs_with_inner_guard = {line.job for line in lines if line.has_inner_guard}
         self._stop_requests = StopRequests()
 
@@ -67,7 +70,9 @@ class Scheduler:
         self._drain()
         has_agent_died = self._has_agent_exited()
         self._end_calls()
-        code = self._report_agent_exit() if has_agent_died else self._stop_agent()
+        is_clean = not has_agent_died and self._stop_agent()
+        self._wait_until(lambda: self._monitor.agent_output.descriptor == CLOSED, LAST_OUTPUT_TIMEOUT_NS)
+        code = 0 if is_clean else self._report_agent_exit()
         self._log.finish()
         return code
 
@@ -79,16 +84,18 @@ class Scheduler:
         numbers = self._monitor.poll(0 if self._timetable.pending else timeout_ms)
         self._stop_requests.add(numbers, clock.now_ns())
         if not RELOAD_SIGNALS.isdisjoint(numbers):
-            self._log.add_message("the crontab is not reloaded: to change it, replace this container")
+            self._log.add_message("the crontab is not reloaded: to change it, replace this container", "info")
         if signal.SIGHUP in numbers:
             self._agent.process.send_signal(signal.SIGHUP)
         progress = self._timetable.advance(clock.wall_ms(), clock.now_ns() // MILLISECOND_NS)
         for line, due_ms in progress.expired:
-            message = f"leader: it is too late to call the run of {clock.utc_iso(due_ms)} on this replica"
-            self._log.add_message(message, line.job)
+            message = f"it is too late to call the run of {clock.utc_iso(due_ms)} on this replica"
+            self._log.add_message(message, "warning", run_fields(line.job, due_ms))
         if progress.skipped:
             minutes = " to ".join(dict.fromkeys(map(clock.utc_iso, progress.skipped)))
-            self._log.add_message(f"skipped {minutes}: this replica was stalled, or its clock was set")
+            self._log.add_message(
+                f"skipped {minutes}: this replica was stalled, or its clock was set", "warning"
+            )
         if self._timetable.pending:
             self._call_line(self._timetable.pending.popleft())
         if progress.is_new_minute:
@@ -102,7 +109,8 @@ class Scheduler:
 
     def _call_launcher(self) -> None:
         if os.path.lexists(self._crontab.socket + CATCH_UP_SUFFIX):
-            self._call("", 0, [*LEADER_COMMAND, "job", "catch-up"], self._crontab.settings, "")
+            settings = {**self._crontab.settings, LOG_STYLE_VARIABLE: self._log.format.style}
+            self._call("", 0, [*LEADER_COMMAND, "job", "catch-up"], settings, "")
 
     def _call(self, job: str, due_ms: int, command: list[str], settings: dict[str, str], stdin: str) -> None:
         try:
@@ -110,7 +118,9 @@ class Scheduler:
             self._monitor.calls.append(call)
             call.send_input(stdin)
         except (OSError, ValueError, Refused) as error:
-            self._log.add_message(f"leader: {command[0]} cannot be started: {error}", job or SCHEDULER_NAME)
+            self._log.add_message(
+                f"{command[0]} cannot be started: {error}", "error", run_fields(job, due_ms)
+            )
             return
         with suppress(OSError):
             resource.prlimit(call.process.pid, resource.RLIMIT_NOFILE, ORIGINAL_LIMIT)
@@ -121,7 +131,9 @@ class Scheduler:
             try:
                 publish_scheduler_crontab(self._crontab)
             except OSError as error:
-                self._log.add_message(f"the crontab's copy was removed, and cannot be written: {error}")
+                self._log.add_message(
+                    f"the crontab's copy was removed, and cannot be written: {error}", "error"
+                )
 
     # Stopping.
 
@@ -141,7 +153,7 @@ class Scheduler:
                 call.process.terminate()  # the launcher's runs continue, and the next leader starts the rest
         if is_cancelled():
             return
-        self._log.add_message("stopping when the running jobs have ended; a second signal stops them")
+        self._log.add_message("stopping when the running jobs have ended; a second signal stops them", "info")
         self._wait_until(lambda: is_cancelled() or not self._needs_leadership())
         self._agent.begin_handover()
         self._wait_until(
@@ -170,7 +182,7 @@ class Scheduler:
         )
 
     def _has_unfinished_calls(self) -> bool:
-        return any(call.is_running or call.has_unlogged_result for call in self._monitor.calls)
+        return any(call.is_running or call.output.has_waiting_message for call in self._monitor.calls)
 
     def _end_calls(self) -> None:
         """Stop the jobs that are still running, and log the last output.
@@ -193,19 +205,22 @@ class Scheduler:
         for call in self._active_calls():
             call.send_signal(number)
 
-    def _stop_agent(self) -> int:
+    def _stop_agent(self) -> bool:
+        """Stop the agent, and return whether it has exited cleanly."""
         process, requests = self._agent.process, self._stop_requests.count
         process.send_signal(AGENT_STOP_SIGNAL)
         self._wait_until(lambda: self._has_agent_exited() or self._stop_requests.count > requests)
         process.kill()
         # An agent that is still starting has no handler for the signal yet.
-        return 0 if process.wait() in (0, -AGENT_STOP_SIGNAL) else self._report_agent_exit()
+        return process.wait() in (0, -AGENT_STOP_SIGNAL)
 
     def _report_agent_exit(self) -> int:
         code = self._agent.process.returncode
         # An agent that refuses to start has already said why.
         if code not in (ConfigurationError.exit_code, AgentAlreadyRunningError.exit_code):
-            self._log.add_message(f"the agent has ended with {describe_exit(code)}, so this replica fails")
+            self._log.add_message(
+                f"the agent has ended with {describe_exit(code)}, so this replica fails", "error"
+            )
         return shell_exit_code(code) or 1
 
     def _has_agent_exited(self) -> bool:

@@ -15,6 +15,8 @@ from leader.base.paths import choose_client_socket
 from leader.base.plurals import format_count
 from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS, STOP_SIGNALS
 from leader.base.sanitize import printable
+from leader.cron.container.container_log import ContainerLog
+from leader.cron.container.log_formats import LOG_FORMATS, JsonErrorStream, LogFormat
 from leader.cron.container.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
 from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.errors import ConfigurationError, UsageError
@@ -37,30 +39,43 @@ def main(arguments: list[str]) -> int | None:
         ConfigurationError: the crontab, a variable or a directory is unusable.
         AgentAlreadyRunningError: another process uses the runtime directory.
     """
-    parsed = parse_arguments(arguments[1:], (), ("--check",), "`leader cron --help`")
+    parsed = parse_arguments(arguments[1:], ("--log",), ("--check",), "`leader cron --help`")
     if parsed is None:
         return None
+    log_format = LOG_FORMATS[parsed.log_style()]
+    if log_format.style == "json":
+        sys.stderr = JsonErrorStream(sys.stderr)
     files = [*parsed.positionals, *parsed.command]
     if len(files) != 1 or not files[0]:
         raise UsageError("name one crontab, as in: leader cron /app/crontab")
     gc.enable()  # the entry point disables it during the imports
     if "--check" in parsed.values:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SCHEDULER_SIGNALS)
-        socket = os.path.abspath(choose_client_socket(os.environ))  # noqa: PTH100 - a string
-        _, lines, warnings = _check(files[0], socket, needs_configuration=False)
-        for warning in warnings:
-            print(f"warning: {printable(warning)}", file=sys.stderr)
-        print(f"{printable(files[0])} is valid, and has {format_count(len(lines), 'scheduled line')}")
+        _print_check(files[0], log_format)
         return 0
     with SignalPipe(set(HANDLED_SIGNALS)) as signals:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SCHEDULER_SIGNALS)
-        return _serve(files[0], signals)
+        return _serve(files[0], signals, log_format)
 
 
-def _serve(file: str, signals: SignalPipe) -> int:
+def _print_check(file: str, log_format: LogFormat) -> None:
+    socket = os.path.abspath(choose_client_socket(os.environ))  # noqa: PTH100 - a string
+    _, lines, warnings = _check(file, socket, needs_configuration=False)
+    verdict = f"{file} is valid, and has {format_count(len(lines), 'scheduled line')}"
+    if log_format.style == "json":
+        for warning in warnings:
+            sys.stdout.buffer.write(log_format.format_message(warning, "warning", {}))
+        sys.stdout.buffer.write(log_format.format_message(verdict, "info", {}))
+        return
+    for warning in warnings:
+        print(f"warning: {printable(warning)}", file=sys.stderr)
+    print(printable(verdict))
+
+
+def _serve(file: str, signals: SignalPipe, log_format: LogFormat) -> int:
     started_ms = clock.wall_ms()
     paths = choose_runtime_paths(os.environ)
-    crontab, lines, _ = _check(file, str(paths.socket), needs_configuration=True)
+    crontab, lines, warnings = _check(file, str(paths.socket), needs_configuration=True)
     if not {*STOP_SIGNALS, *FORWARDED_AS.values()}.isdisjoint(signals.wait(clock.now_ns())):
         return 0
     lock = lock_runtime_directory(paths)
@@ -68,10 +83,13 @@ def _serve(file: str, signals: SignalPipe) -> int:
         state_directory = choose_state_directory(os.environ, paths)
         try:
             publish_scheduler_crontab(crontab)
-            agent = AgentProcess(crontab.socket, state_directory)
+            agent = AgentProcess(crontab.socket, state_directory, log_format.style)
         except OSError as error:
             raise ConfigurationError(f"no agent can start in {paths.directory}: {error.strerror}") from None
-        return Scheduler(crontab, lines, started_ms, agent, signals).run()
+        log = ContainerLog(log_format)
+        for warning in warnings:
+            log.add_message(warning, "warning")
+        return Scheduler(crontab, lines, started_ms, agent, signals, log).run()
     finally:
         with suppress(OSError):
             scheduler_file(crontab.socket).unlink()

@@ -6,29 +6,28 @@ that prints faster than the driver reads. So jobs wait for a log that is slow, a
 counted only while it accepts nothing at all.
 """
 
-from functools import partial
+import fcntl
+from contextlib import suppress
 
 from leader.base.log_writer import BackgroundLogWriter
-from leader.base.sanitize import printable
-
-SCHEDULER_NAME = "leader cron"
-"""The prefix of the scheduler's own lines. No job's name has a space."""
+from leader.cron.container.log_formats import LogFields, LogFormat
 
 
 class ContainerLog(BackgroundLogWriter):
     """A log writer with back-pressure. Only `finish` blocks."""
 
-    def __init__(self, descriptor: int = 1) -> None:
-        super().__init__(lambda: descriptor, partial(_format_message, SCHEDULER_NAME))
+    def __init__(self, log_format: LogFormat, descriptor: int = 1) -> None:
+        self.format = log_format
+        super().__init__(lambda: descriptor, lambda text: log_format.format_message(text, "warning", {}))
 
     @property
     def is_busy(self) -> bool:
         """Whether the jobs' output should stay in their pipes for a moment."""
         return self._is_full() and not self._is_blocked()
 
-    def add_message(self, message: str, name: str = SCHEDULER_NAME) -> None:
-        """Queue one of our own messages, under the name of a job or of the scheduler."""
-        self.write(_format_message(name, message))
+    def add_message(self, message: str, level: str, fields: LogFields | None = None) -> None:
+        """Queue one of our own messages. `fields` name the run that it is about, if any."""
+        self.write(self.format.format_message(message, level, fields or {}))
 
     def finish(self) -> None:
         """Wait until all lines are written, or the log is blocked."""
@@ -39,10 +38,16 @@ class ContainerLog(BackgroundLogWriter):
         return self._is_full() and self._is_blocked()
 
 
-def line_prefix(name: str) -> bytes:
-    """Return the start of a job's lines in the log."""
-    return f"{name} | ".encode()
+class LateRunLog(ContainerLog):
+    """The log of a late run. All runs of one launcher share a pipe, in which their long lines could mix."""
 
+    def _write_all(self, data: bytes) -> bool:
+        self._set_lock(fcntl.LOCK_EX)
+        try:
+            return super()._write_all(data)
+        finally:
+            self._set_lock(fcntl.LOCK_UN)
 
-def _format_message(name: str, message: str) -> bytes:
-    return line_prefix(name) + printable(message).encode(errors="backslashreplace") + b"\n"
+    def _set_lock(self, operation: int) -> None:
+        with suppress(OSError):  # a launcher that was started by hand may write to anything
+            fcntl.lockf(self._fileno(), operation)

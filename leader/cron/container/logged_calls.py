@@ -1,29 +1,25 @@
 """The processes of the lines that `leader cron` has called, whose start, output and result go to its log."""
 
 import contextlib
-import fcntl
 import os
 import select
-import sys
-import termios
 import threading
 from collections.abc import Sequence
 from dataclasses import replace
 
-from leader.api.scheduler_call import START_PIPE_VARIABLE
+from leader.api.scheduler_call import REPORT_PIPE_VARIABLE
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.threads import start_with_signals_blocked
-from leader.cron.container.container_log import ContainerLog, line_prefix
+from leader.cron.container.container_log import ContainerLog
+from leader.cron.container.log_formats import run_fields
+from leader.cron.container.output_pipe import CLOSED, READ_BYTES, LoggedOutputPipe
 from leader.cron.container.scheduler_context import SchedulerJobContext
 from leader.cron.syntax import encode
+from leader.errors import shell_exit_code
 from leader.jobs.signal_pipe import SignalPipe
 
-READ_BYTES = 8192
-MAX_LINE_BYTES = 65_536
-"""A longer line is split, so that output without line breaks cannot fill the memory."""
 BUSY_LOG_POLL_MS = 5
-CLOSED = -1
 
 
 class LoggedCall:
@@ -32,24 +28,22 @@ class LoggedCall:
     def __init__(
         self, log: ContainerLog, job: str, due_ms: int, context: SchedulerJobContext, command: Sequence[str]
     ) -> None:
-        """Start the command. `job` is empty for the launcher, whose lines already have their prefixes.
+        """Start the command. `job` is empty for the launcher, whose lines are already formatted.
 
         Raises:
             OSError, ValueError: the command cannot be started.
         """
         self.job, self.due_ms = job, due_ms
-        self._log = log
-        self._prefix = line_prefix(job) if job else b""
-        self._partial_line = b""
-        self._started_ns = 0
-        self._result = ""
-        self._bytes_before_result = 0
+        self._has_started = False
+        self._running_since_ns: dict[str, int] = {}
+        """By job, the runs whose guards have reported a start and no end. A line can have several."""
         with contextlib.ExitStack() as own_ends, contextlib.ExitStack() as child_ends:
-            self.output_pipe, output = _open_pipe(own_ends, child_ends)
-            self.start_pipe, start = _open_pipe(own_ends, child_ends)
-            context = replace(context, environment={**context.environment, START_PIPE_VARIABLE: str(start)})
-            self.process = context.start(command, output, pass_fds=[start])
+            output_pipe, output = _open_pipe(own_ends, child_ends)
+            self.report_pipe, report = _open_pipe(own_ends, child_ends)
+            context = replace(context, environment={**context.environment, REPORT_PIPE_VARIABLE: str(report)})
+            self.process = context.start(command, output, pass_fds=[report])
             own_ends.pop_all()
+        self.output = LoggedOutputPipe(log, output_pipe, run_fields(job, due_ms))
 
     @property
     def is_running(self) -> bool:
@@ -59,7 +53,12 @@ class LoggedCall:
     @property
     def is_waiting(self) -> bool:
         """Whether the guard may still need this node to lead, because it has no decision yet."""
-        return self.is_running and not self._started_ns
+        return self.is_running and not self._has_started
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the process has exited, and nothing more can come from its pipes."""
+        return not self.is_running and self.output.descriptor == self.report_pipe == CLOSED
 
     def send_input(self, text: str) -> None:
         """Write the text after the line's `%`, and close the input."""
@@ -80,95 +79,89 @@ class LoggedCall:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.process.pid, number)
 
-    def read_start(self) -> None:
-        """Log the start of the job, if the guard has reported one."""
-        if self.start_pipe == CLOSED:
-            return
-        try:
-            if os.read(self.start_pipe, 1):
-                self._started_ns = clock.now_ns()
-                self._log.add_message(f"leader: started the run of {clock.utc_iso(self.due_ms)}", self.job)
-        except BlockingIOError:
-            if self.is_running:
-                return
-        os.close(self.start_pipe)
-        self.start_pipe = CLOSED
-
-    def read_output(self) -> None:
-        """Move output to the log. The pipe must be readable."""
-        self.read_start()
-        data = os.read(self.output_pipe, READ_BYTES)
-        text, max_bytes = self._partial_line + data, MAX_LINE_BYTES - len(self._prefix)
-        if len(text.partition(b"\n")[0]) > max_bytes:
-            text = text[:max_bytes] + b"\n" + text[max_bytes:]
-        *lines, self._partial_line = text.split(b"\n")
-        self._log.write(b"".join(self._prefix + line + b"\n" for line in lines))
-        self._bytes_before_result -= len(data)
-        if not data:
-            self._end_line()
-            os.close(self.output_pipe)
-            self.output_pipe = CLOSED
-        self._log_result()
+    def read_reports(self) -> None:
+        """Log the starts and ends that the line's guards have reported."""
+        with contextlib.suppress(BlockingIOError):
+            while self.report_pipe != CLOSED:
+                # Each report is one short write, so a read never ends within one.
+                data = os.read(self.report_pipe, READ_BYTES)
+                for report in data.decode(errors="replace").splitlines():
+                    self._log_report(report)
+                if not data:
+                    os.close(self.report_pipe)
+                    self.report_pipe = CLOSED
+        if self.report_pipe == CLOSED and not self.is_running:
+            for job, since_ns in list(self._running_since_ns.items()):  # their guards were killed
+                duration_ms = (clock.now_ns() - since_ns) // MILLISECOND_NS
+                self._log_end(job, "interrupted", self.process.returncode, duration_ms)
 
     def check_exit(self) -> None:
         """Reap the process if it has exited."""
-        if not self.is_running or (code := self.process.poll()) is None:
-            return
-        self.read_start()
-        if not self._started_ns:
-            return
-        duration = format_duration((clock.now_ns() - self._started_ns) // MILLISECOND_NS)
-        outcome = f"failed with {describe_exit(code)}" if code else "done"
-        self._result = f"leader: {outcome} after {duration}"
-        # The result follows the job's output. It cannot wait for the end of the pipe, which a daemon that the
-        # job has left behind keeps open. So it waits only for the bytes that are in the pipe now.
-        self._bytes_before_result = 0 if self.output_pipe == CLOSED else _unread_bytes(self.output_pipe)
-        self._log_result()
+        if self.is_running and self.process.poll() is not None:
+            self.read_reports()
 
-    @property
-    def has_unlogged_result(self) -> bool:
-        """Whether the job has ended, but some of its output is still in the pipe."""
-        return bool(self._result)
+    def _log_report(self, report: str) -> None:
+        match report.split():
+            case [job, "started"]:
+                self._has_started, self._running_since_ns[job] = True, clock.now_ns()
+                message = f"started the run of {clock.utc_iso(self.due_ms)}"
+                self.output.add_message(message, "info", run_fields(job, self.due_ms), follows_output=False)
+            case [job, result, code, duration_ms]:
+                with contextlib.suppress(ValueError):  # a line's shell has the pipe too
+                    self._log_end(job, result, int(code), int(duration_ms))
 
-    def _log_result(self) -> None:
-        if self._result and self._bytes_before_result <= 0:
-            self._end_line()
-            self._log.add_message(self._result, self.job)
-            self._result = ""
-
-    def _end_line(self) -> None:
-        if self._partial_line:
-            self._log.write(self._prefix + self._partial_line + b"\n")
-            self._partial_line = b""
+    def _log_end(self, job: str, result: str, code: int, duration_ms: int) -> None:
+        self._running_since_ns.pop(job, None)
+        outcome = f"{result} with {describe_exit(code)}" if code else result
+        fields = {"result": result, "exit_code": shell_exit_code(code), "duration_ms": duration_ms}
+        self.output.add_message(
+            f"{outcome} after {format_duration(duration_ms)}",
+            "info" if result == "done" else "error",
+            {**run_fields(job, self.due_ms), **fields},
+            follows_output=True,
+        )
 
 
 class CallMonitor:
     """Waits for the pipes and exits of all calls in one thread. `signals` must catch SIGCHLD."""
 
-    def __init__(self, log: ContainerLog, signals: SignalPipe) -> None:
+    def __init__(self, log: ContainerLog, signals: SignalPipe, agent_pipe: int = CLOSED) -> None:
+        """`agent_pipe` has the agent's output, if that goes through this log."""
         self.calls: list[LoggedCall] = []
+        self.agent_output = LoggedOutputPipe(log, agent_pipe, {})
         self._log, self._signals = log, signals
 
     def poll(self, timeout_ms: int) -> bytes:
         """Wait for events and handle them. Return the numbers of the signals that have arrived."""
-        readers = {call.start_pipe: call.read_start for call in self.calls}
+        ready = self._wait(timeout_ms)
+        numbers = os.read(self._signals.reading, READ_BYTES) if self._signals.reading in ready else b""
+        if self.agent_output.descriptor in ready:
+            self.agent_output.read()
+        served = set()
+        for call in self.calls:
+            # A start may have been reported just after its pipe was polled, and must precede the output.
+            if call.report_pipe in ready or call.output.descriptor in ready:
+                call.read_reports()
+            # Short lines grow a hundredfold in the log, so one read of each pipe could fill the memory.
+            if call.output.descriptor in ready and not self._log.is_busy:
+                call.output.read()
+                served.add(call)
+            if numbers:
+                call.check_exit()
+        # The others go first next time, or one job's output could starve them.
+        self.calls = sorted((call for call in self.calls if not call.is_closed), key=served.__contains__)
+        return numbers
+
+    def _wait(self, timeout_ms: int) -> set[int]:
+        descriptors = {self._signals.reading, *(call.report_pipe for call in self.calls)}
         if self._log.is_busy:
             timeout_ms = min(timeout_ms, BUSY_LOG_POLL_MS)
         else:
-            readers |= {call.output_pipe: call.read_output for call in self.calls}
-        readers.pop(CLOSED, None)
-        poll, numbers = select.poll(), b""
-        for descriptor in (*readers, self._signals.reading):
+            descriptors |= {self.agent_output.descriptor, *(call.output.descriptor for call in self.calls)}
+        poll = select.poll()
+        for descriptor in descriptors - {CLOSED}:
             poll.register(descriptor, select.POLLIN)
-        for descriptor, _ in poll.poll(timeout_ms):
-            if descriptor in readers:
-                readers[descriptor]()
-            else:
-                numbers = os.read(descriptor, READ_BYTES)
-        for call in self.calls if numbers else ():
-            call.check_exit()
-        self.calls = [call for call in self.calls if call.is_running or call.output_pipe != CLOSED]
-        return numbers
+        return {descriptor for descriptor, _ in poll.poll(timeout_ms)}
 
 
 def describe_exit(code: int) -> str:
@@ -182,7 +175,3 @@ def _open_pipe(own_ends: contextlib.ExitStack, child_ends: contextlib.ExitStack)
     child_ends.callback(os.close, writing)
     os.set_blocking(reading, False)
     return reading, writing
-
-
-def _unread_bytes(pipe: int) -> int:
-    return int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder)

@@ -23,7 +23,8 @@ from typing import IO
 
 import psutil
 
-from leader.cron.container.container_log import ContainerLog
+from leader.cron.container.container_log import LateRunLog
+from leader.cron.container.log_formats import LOG_FORMATS, LOG_STYLE_VARIABLE
 from leader.cron.container.logged_calls import CallMonitor, LoggedCall
 from leader.cron.container.scheduler_context import scheduler_job_context
 from leader.cron.container.scheduler_file import SchedulerCrontab
@@ -69,7 +70,8 @@ def run_late_line(local: LocalJobCrontabLine, tick_ms: int, *, inherits_from_cro
 
 
 def _run_and_log(local: LocalJobCrontabLine, option: str, tick_ms: int, scheduler: SchedulerCrontab) -> int:
-    context, log = scheduler_job_context(scheduler, local.line.entry.settings), ContainerLog()
+    context = scheduler_job_context(scheduler, local.line.entry.settings)
+    log = LateRunLog(LOG_FORMATS.get(os.environ.get(LOG_STYLE_VARIABLE, ""), LOG_FORMATS["text"]))
     arguments, stdin = shell_arguments(local, option)
     with SignalPipe({*TERMINATING_SIGNALS, signal.SIGCHLD}) as signals:
         monitor = CallMonitor(log, signals)
@@ -80,7 +82,7 @@ def _run_and_log(local: LocalJobCrontabLine, option: str, tick_ms: int, schedule
             for number in set(monitor.poll(MAX_POLL_MS)) - {signal.SIGCHLD}:
                 if call.is_running:
                     call.send_signal(number)
-                elif not call.has_unlogged_result:
+                elif not call.output.has_waiting_message:
                     monitor.calls.clear()  # only a daemon of the job still has the pipe
     log.finish()
     return shell_exit_code(call.process.returncode)

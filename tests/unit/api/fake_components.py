@@ -180,7 +180,7 @@ class FakeCoordinator:
     def _on_poll(self, run: RunRecord, limit: int) -> None:
         self._source.polls.append((run, limit))
 
-    def _report_end(self, run: RunRecord) -> asyncio.Event:
+    def _report_end(self, run: RunRecord, **_options) -> asyncio.Event:
         self._source.ended.append(run)
         written = asyncio.Event()
         if self._source.writes:

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from leader.api.scheduler_call import START_PIPE_VARIABLE
+from leader.api.scheduler_call import REPORT_PIPE_VARIABLE
 from leader.base import log_writer
 from leader.base.log_writer import MAX_QUEUED_BYTES
 from leader.cron.container.container_log import ContainerLog
@@ -15,7 +15,7 @@ from leader.cron.container.logged_calls import MAX_LINE_BYTES, CallMonitor, Logg
 from leader.cron.container.scheduler_context import SchedulerJobContext
 from leader.jobs.signal_pipe import SignalPipe
 
-START = f"echo > /proc/self/fd/${START_PIPE_VARIABLE}"
+START = f"echo > /proc/self/fd/${REPORT_PIPE_VARIABLE}"
 FOREVER_NS = 10**12
 
 

@@ -17,7 +17,9 @@ from leader.manual.tree import CliCommandSpec, read_tree
 PACKAGE = Path(__file__).parents[3] / "leader"
 INTERNAL_VARIABLES = {
     "LEADER_CRON_DUE_MS",
-    "LEADER_CRON_START_FD",
+    "LEADER_CRON_LOG",
+    "LEADER_CRON_PID",
+    "LEADER_CRON_REPORT_FD",
     "LEADER_INHERITED",
     "LEADER_INHERITED_TCP",
     "LEADER_INHERITED_WATCHDOG",
