@@ -26,6 +26,7 @@ from leader.cron.parser import (
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
 from leader.doctor.cron_shell_rules import BASH_BUILTINS
+from leader.doctor.schedule_spelling import spelling_hint
 from leader.jobs.start import BUILT_IN
 
 COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")
@@ -210,8 +211,9 @@ def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
     if text.startswith("@"):
         last_names = "@monthly or @yearly" if crontab.host.scheduler else "@monthly, @yearly or @reboot"
         return f"use @hourly, @daily, @weekly, {last_names}, or the five fields"
-    if re.match(r"[*\d]", text):
-        return f"write five fields, with no spaces in them: {', '.join(field.name for field in FIELDS)}"
+    if re.match(r"[*?\d]", text):
+        names = ", ".join(field.name for field in FIELDS)
+        return spelling_hint(text) or f"write five fields, with no spaces in them: {names}"
     return "put a # in front of a comment, and join a continued command into one line"
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from leader.base.paths import may_exist
 from leader.cli.cron.rules import scheduler_refusals, setting_error
+from leader.cli.cron.warning_rules import scheduler_warnings
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.config.load import DEFAULT_PATH, load
 from leader.cron.container.scheduler_file import SchedulerCrontab
@@ -12,19 +13,18 @@ from leader.cron.crontab_file import load_crontab
 from leader.cron.host import local_host
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_chain_rules import check_job_controls, job_definitions
-from leader.doctor.cron_variable_rules import check_inherited_parents
-from leader.doctor.crontab import to_findings
 from leader.errors import ConfigurationError
 from leader.scheduler.lines import read_scheduler_crontab, scheduled_lines
 from leader.scheduler.timetable import ScheduledLine
 
 MAX_REPORTED_LINES = 10
+SKIPPED_WARNINGS = "the crontab is too complex to check for warnings: move its longest commands into scripts"
 
 
 def load_checked_crontab(
-    file: str, socket: str, scheduler_pid: int, *, needs_configuration: bool
+    file: str, socket: str, scheduler_pid: int, *, needs_configuration: bool, with_warnings: bool = True
 ) -> tuple[SchedulerCrontab, list[ScheduledLine], list[str]]:
-    """Return the crontab, its lines, and the warnings about its chains of jobs.
+    """Return the crontab, its lines, and its warnings.
 
     Raises:
         ConfigurationError: with one sentence for each bad line or variable.
@@ -43,11 +43,17 @@ def load_checked_crontab(
     parsed = load_crontab(crontab.name, crontab.text, host, elections)
     if refusals := scheduler_refusals(parsed):
         raise ConfigurationError(_sentences(refusals))
-    findings = to_findings(parsed, list(check_inherited_parents(parsed)))
-    findings += check_job_controls(list(job_definitions(parsed)))
+    findings = check_job_controls(list(job_definitions(parsed)))
     if refusals := [finding for finding in findings if finding.severity is FindingSeverity.CRITICAL]:
         raise ConfigurationError(_sentences(refusals))
-    return crontab, list(scheduled_lines(parsed)), _sentences(findings)
+    warnings = [SKIPPED_WARNINGS]
+    if with_warnings:
+        warnings = list(map(_describe_warning, (*scheduler_warnings(parsed), *findings)))
+    return crontab, list(scheduled_lines(parsed)), warnings
+
+
+def _describe_warning(finding: DoctorFinding) -> str:
+    return "; ".join(filter(None, (finding.what, finding.why, finding.remedy)))
 
 
 def _sentences(findings: list[DoctorFinding]) -> list[str]:

@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 from contextlib import suppress
+from functools import partial
 
 from leader.base import clock
 from leader.base.paths import choose_client_socket
@@ -99,17 +100,26 @@ def _serve(file: str, signals: SignalPipe, log_format: LogFormat) -> int:
 def _check(file: str, socket: str, *, needs_configuration: bool) -> CheckedCrontab:
     scheduler_pid = os.getpid()
 
-    def check_in_child(file: str) -> CheckedCrontab | list[str]:
+    def check_in_child(file: str, *, with_warnings: bool) -> CheckedCrontab | list[str]:
         from leader.cli.cron.check import load_checked_crontab  # noqa: PLC0415 - see the module's docstring
 
         try:
-            return load_checked_crontab(file, socket, scheduler_pid, needs_configuration=needs_configuration)
+            return load_checked_crontab(
+                file,
+                socket,
+                scheduler_pid,
+                needs_configuration=needs_configuration,
+                with_warnings=with_warnings,
+            )
         except ConfigurationError as error:
             return list(error.problems)
 
-    (result,) = map_isolated(check_in_child, [file], max_cpu_s=MAX_CHECK_CPU_S, timeout_s=CHECK_TIMEOUT_S)
-    if isinstance(result, IsolatedFailure):
-        raise ConfigurationError(f"{file} cannot be parsed: move its longest commands into scripts")
-    if isinstance(result, list):
-        raise ConfigurationError(result)
-    return result
+    # The rules for warnings may exceed a limit, which must not keep a valid crontab from starting.
+    for with_warnings in (True, False):
+        check = partial(check_in_child, with_warnings=with_warnings)
+        (result,) = map_isolated(check, [file], max_cpu_s=MAX_CHECK_CPU_S, timeout_s=CHECK_TIMEOUT_S)
+        if isinstance(result, list):
+            raise ConfigurationError(result)
+        if not isinstance(result, IsolatedFailure):
+            return result
+    raise ConfigurationError(f"{file} cannot be parsed: move its longest commands into scripts")

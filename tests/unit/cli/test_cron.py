@@ -1,5 +1,6 @@
 """What `leader cron` refuses before it starts anything."""
 
+import json
 import os
 import subprocess
 import sys
@@ -8,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.capacity import MAX_LINES
+from leader.cli.cron import command, warning_rules
 from leader.cli.cron.check import load_checked_crontab
 from leader.errors import ConfigurationError
 
@@ -39,6 +41,15 @@ def check(tmp_path, monkeypatch):
         ("*/5 * * * * * a", "sixth"),
         ("0 0 3 * * 1 a", "six fields"),
         ("0 0 3 * * MON-FRI a", "six fields"),
+        ("0/15 * * * * a", "write 0/15 as */15"),
+        ("5/15 * * * * a", "write 5/15 as 5-59/15"),
+        ("0 3 1/2 * * a", "write 1/2 as 1-31/2"),
+        ("0 3 ? * mon a", "write ? as *"),
+        ("0 3 * * friday a", "write friday as fri"),
+        ("0 3 * July Monday-Friday a", "write July as jul, and Monday-Friday as mon-fri"),
+        ("0 3 L * * a", "cron has no L"),
+        ("0 3 * * 5L a", "cron has no L"),
+        ("0 3 * * monitor a", "write five fields"),
         ("@every 5m a", "@every"),
         ("@reboot a", "@reboot"),
         ("0 3 * * * root /srv/a", "no user column"),
@@ -104,9 +115,13 @@ def run_cron(directory: Path, *arguments: str, **variables: str):
     """Run the command with only these variables, and with the directories inside `directory`."""
     (directory / "crontab").write_text(GOOD)
     environment = {"LEADER_RUNTIME_DIR": "run", "LEADER_STATE_DIR": "state", **variables}
-    command = [PROGRAMS / "leader", "cron", *arguments]
     return subprocess.run(
-        command, cwd=directory, env=environment, capture_output=True, text=True, check=False
+        [PROGRAMS / "leader", "cron", *arguments],
+        cwd=directory,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
     )
 
 
@@ -154,3 +169,74 @@ def test_unknown_or_inherited_parent_is_only_a_warning(tmp_path):
     )
     assert ":1: LEADER_NEEDS is on a line of its own" in inherited
     assert ":2: report needs dump, which is no job" in unknown
+
+
+def warnings_of(directory: Path, text: str) -> list[str]:
+    """Return the warnings about a valid crontab."""
+    (file := directory / "crontab").write_text(text)
+    return load_checked_crontab(str(file), "/run/a.sock", os.getpid(), needs_configuration=False)[2]
+
+
+@pytest.mark.usefixtures("check")
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        (GOOD, "only one of the two runs"),
+        ("0 4 * * * ./fetch files/a%20b", "ends at %20"),
+        ("0 4 * * * ./fetch gr%C3%BCn", "ends at %C3"),
+        ("*/90 * * * * ./sync", "*/90 exceeds"),
+        ("0 */36 * * * ./sync", "*/36 exceeds"),
+        ("0 4 */10 * sun ./sync", "both */10 and sun"),
+        ("CRON_TZ=Asia/Tokyo", "no job follows"),
+    ],
+)
+def test_line_that_means_something_else_gets_a_warning_and_is_accepted(tmp_path, line, cause):
+    """Release 0.7 starts with each of them."""
+    (warning,) = warnings_of(tmp_path, GOOD + line)
+    assert cause in warning.partition("/crontab:2")[2]
+
+
+@pytest.mark.usefixtures("check")
+@pytest.mark.parametrize(
+    "line",
+    [
+        r"0 4 * * * ./fetch files/a\%20b # not a%20b",
+        "0 4 * * * ./mail root%Dear root",
+        "*/60 */24 * * * ./sync",
+        "0 4 */10 * * ./sync",
+        "0 4 1-31/10 * sun ./sync",
+        "CRON_TZ=Asia/Tokyo\n@daily ./sync",
+    ],
+)
+def test_similar_correct_line_gets_no_warning(tmp_path, line):
+    """That includes the spellings that the warnings recommend."""
+    assert warnings_of(tmp_path, GOOD + line) == []
+
+
+@pytest.mark.usefixtures("check")
+def test_crontab_is_accepted_although_a_warning_rule_fails(tmp_path, monkeypatch):
+    """The same applies to a rule that exceeds the CPU limit."""
+    monkeypatch.delattr(warning_rules, "check_steps")
+    (file := tmp_path / "crontab").write_text(GOOD)
+    _, (line,), (warning,) = command._check(str(file), "/run/a.sock", needs_configuration=False)
+    assert line.job == "report"
+    assert "too complex to check for warnings" in warning
+
+
+def test_check_prints_warnings_and_succeeds(directory):
+    """They go to standard error."""
+    (directory / "twice").write_text(GOOD * 2)
+    result = run_cron(directory, "--check", "twice")
+    assert (result.returncode, result.stderr[:9]) == (0, "warning: ")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "levels"),
+    [(["--check", "twice"], 0, ["warning", "info"]), (["absent"], 78, ["error"]), ([], 2, ["error"])],
+)
+def test_check_and_refusals_are_json_objects_on_request(directory, arguments, code, levels):
+    """A platform parses these lines too."""
+    (directory / "twice").write_text(GOOD * 2)
+    result = run_cron(directory, "--log", "json", *arguments)
+    assert result.returncode == code
+    assert [json.loads(line)["level"] for line in (result.stdout + result.stderr).splitlines()] == levels

@@ -1,0 +1,68 @@
+"""Warnings about lines that `leader cron` runs, but probably not as their author expects.
+
+They never prevent a start, so that an upgrade cannot stop a crontab that has worked.
+"""
+
+import re
+from collections.abc import Iterator
+
+from leader.cron.dialects import FIELDS
+from leader.cron.parser import ParsedCrontab
+from leader.cron.syntax import CronEntry
+from leader.doctor import DoctorFinding
+from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.doctor.crontab import find_problems, to_findings
+
+URL_ESCAPE = re.compile(r"(?:(?!\s#)[^%])*[^%\s](%(?:\d[\dA-Fa-f]|[A-F]{2}|[A-Fa-f]\d))")
+"""A first % that is part of a word, as in `a%20b`. In `mail root%Dear`, it begins the input."""
+
+
+def scheduler_warnings(crontab: ParsedCrontab) -> list[DoctorFinding]:
+    """Return the doctor's warnings, and those for a crontab from supercronic, in the order of the lines."""
+    problems = [problem for problem in find_problems(crontab) if problem.severity is WARNING]
+    for entry in crontab.crontab.entries:
+        problems += (*check_url_escape(entry), *check_steps(entry), *check_day_fields(entry))
+    problems += check_trailing_zone(crontab)
+    return to_findings(crontab, sorted(problems, key=lambda problem: problem.number))
+
+
+def check_url_escape(entry: CronEntry) -> Iterator[CrontabProblem]:
+    """Report a % that looks like part of a URL."""
+    if match := URL_ESCAPE.match(entry.line[entry.start :].replace(r"\%", "_")):
+        summary, impact = f"the command ends at {match[1]}", "the rest becomes its input"
+        yield CrontabProblem(WARNING, "crontab-percent", entry.number, summary, impact, r"write each % as \%")
+
+
+def check_steps(entry: CronEntry) -> Iterator[CrontabProblem]:
+    """Report a step that exceeds its field, such as `*/90` for the minute."""
+    for word, field in zip(_schedule_words(entry), FIELDS, strict=False):
+        size = len(field.names) or field.high - field.low + 1
+        if any(int(step) > size for step in re.findall(r"/(\d+)", word)):
+            summary = f"the step of {word} exceeds the {size} values of the {field.name}"
+            impact = "only the first value matches, so the job runs more often than the step says"
+            remedy = "list the times instead, on several lines if needed"
+            yield CrontabProblem(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
+
+
+def check_day_fields(entry: CronEntry) -> Iterator[CrontabProblem]:
+    """Report two restricted day fields that must both match, because one of them begins with `*`."""
+    days = _schedule_words(entry)[2::2]
+    if any(word.startswith("*") for word in days) and {"*", "*/1"}.isdisjoint(days):
+        summary = f"the job runs only on days that match both {' and '.join(days)}"
+        impact = "supercronic runs it if either matches"
+        remedy = "for that, write a range such as 1-31 in place of the *"
+        yield CrontabProblem(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
+
+
+def check_trailing_zone(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a `CRON_TZ` below the last job. supercronic would apply it to the whole file."""
+    entries = crontab.crontab.entries
+    for setting in crontab.crontab.settings:
+        if setting.name == "CRON_TZ" and entries and setting.number > entries[-1].number:
+            summary, impact = "no job follows this CRON_TZ", "it applies only to the lines below it"
+            remedy = "move it above its jobs"
+            yield CrontabProblem(WARNING, "crontab-zone-ignored", setting.number, summary, impact, remedy)
+
+
+def _schedule_words(entry: CronEntry) -> list[str]:
+    return entry.line[: entry.user_at].split()
