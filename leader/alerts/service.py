@@ -17,6 +17,7 @@ from leader.alerts.tables import AlertTables
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_MS, SECOND_NS
 from leader.base.fault_log import FaultLog
+from leader.base.replica import is_replica_agent
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices, run_in_thread
 from leader.base.steps import Steps
 from leader.config.model import Config
@@ -98,10 +99,10 @@ class AlertService:
             Refused: no alert command is configured.
         """
         if not self._receivers:
-            raise Refused(
-                "the agent has no [jobs] on_trouble command: "
-                "run `leader config set jobs.on_trouble 'COMMAND'`"
-            )
+            remedy = "run `leader config set jobs.on_trouble 'COMMAND'`"
+            if is_replica_agent():
+                remedy = "deploy all replicas with LEADER_ON_TROUBLE"
+            raise Refused(f"the agent has no [jobs] on_trouble command: {remedy}")
         text = f"test alert from {self._node} in cluster {self._cluster_name}: no action is needed"
         summary = f"{self._cluster_name}: test alert from {self._node}: no action is needed"
         message = AlertMessage(text, summary=summary)

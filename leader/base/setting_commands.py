@@ -9,6 +9,13 @@ def add_job_user_command(user: str) -> str:
     return f"leader config set jobs.users --add {format_list_arguments([user])}"
 
 
+def enable_output_advice(keys: Sequence[str], *, is_replica: bool) -> str:
+    """Say how to turn on `keep_output` or `log_output`. A replica has variables for them."""
+    if is_replica:
+        return f"deploy all replicas with {' and '.join(f'LEADER_{key.upper()}=true' for key in keys)}"
+    return f"run {' and '.join(f'`leader config set jobs.{key} true`' for key in keys)} on every node"
+
+
 def format_list_arguments(items: Sequence[str]) -> str:
     """Return the arguments that `leader config set` reads as the list `items`."""
     if items and all(map(_is_plain_word, items)):

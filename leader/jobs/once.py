@@ -208,7 +208,8 @@ def manual_run_advice(call: JobInvocation, *, has_ssh: bool) -> str:
         if status == NOT_LEADING and not headers.get("leader-holder"):
             return f"to run it here anyway: leader job run --force {name}"
     if not has_ssh:
-        return f"to start it, run this in the leading replica: leader job run {name}"
+        # During a deploy, the leader may be an old replica, which cannot run a new job even by hand.
+        return f"to start it, wait until a replica with this line leads, and run there: leader job run {name}"
     return f"to run it on the leader: leader job run --ssh USER@{{}} {name}"
 
 

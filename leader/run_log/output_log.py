@@ -17,8 +17,10 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS
 from leader.base.logs import log
+from leader.base.replica import is_replica_agent
 from leader.base.sanitize import printable
 from leader.base.scheduling import run_in_thread
+from leader.base.setting_commands import enable_output_advice
 from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
 from leader.config.model import Config
 from leader.model.job_history import JobHistory
@@ -234,14 +236,10 @@ class OutputLog:
             LogUnavailableError: the file cannot be read.
         """
         if not self._settings.is_output_logged:
-            keys = {
-                "jobs.keep_output": self._settings.keep_output,
-                "jobs.log_output": self._settings.log_output,
-            }
-            commands = " and ".join(
-                f"`leader config set {key} true`" for key, is_on in keys.items() if not is_on
-            )
-            reason = f"logging is off on {self._node}: for later runs, run {commands} on every node"
+            keys = {"keep_output": self._settings.keep_output, "log_output": self._settings.log_output}
+            missing = [key for key, is_on in keys.items() if not is_on]
+            advice = enable_output_advice(missing, is_replica=is_replica_agent())
+            reason = f"logging is off on {self._node}: for later runs, {advice}"
             return OutputPage(OutputState.ABSENT, reason=reason)
         if is_output_deleted(self._deletions, request.job, request.id, request.started_ms):
             return OutputPage(OutputState.ABSENT, reason="it was deleted")
