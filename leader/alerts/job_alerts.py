@@ -8,6 +8,7 @@ from leader.alerts.resolution import is_refuted_miss
 from leader.alerts.tables import AlertLookup
 from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory
+from leader.model.runs import RunState
 from leader.problems.job_problems import current_failure, failure_problem, is_reportable, late_start_event
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind
 from leader.problems.model import Problem
@@ -67,6 +68,25 @@ def overtaken_failure(
     if reported is not None and reported.state in FAILURE_KINDS:
         known_ms = reported.ended_ms
     return failure_problem(state, job, run) if run.ended_ms > known_ms and not state.is_removed(job) else None
+
+
+def interruption_age_ms(state: ClusterState, problem: Problem) -> int:
+    """Return how long a job has been interrupted, for an agent that was not there to time it.
+
+    An interrupted run gets a minute for its node to return. If each new agent began that minute again, a
+    replica that is killed in every run would send no alert. Its latest interruption is always too recent as
+    well, so the oldest one since the last success counts.
+    """
+    job = state.jobs[problem.job, problem.election].with_lost_runs_interrupted(state.alive)
+    ages_ms = [0]
+    for run in filter(None, (job.find(problem.run), *job.unresolved_failures)):
+        if run.state == RunState.INTERRUPTED and run.started_ms < state.started_ms:
+            age_ms = state.now_ms - run.wall_end_ms
+            # A long run has no recorded end, and its node may have gone silent only just now.
+            if run.node not in state.alive:
+                age_ms = min(age_ms, state.last_seen_ms_ago.get(run.node, age_ms))
+            ages_ms.append(age_ms)
+    return max(ages_ms)
 
 
 def is_healed_manual_failure(state: ClusterState, alert: Alert) -> bool:

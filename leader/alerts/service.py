@@ -137,7 +137,7 @@ class AlertService:
         for receiver in self._receivers:
             yield from self._start_delivery(group, state, receiver, of_jobs)
         self._publish_failures()
-        if self._engine.is_settled:
+        if self._engine.may_check_schedule:
             yield from self._schedule_check.check(state)
 
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:

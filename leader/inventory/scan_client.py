@@ -72,7 +72,8 @@ async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
 async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subprocess.Process:
     try:
         return await asyncio.create_subprocess_exec(
-            *(*python_command(), "-Xutf8", "-m", "leader.cli.scan", str(root)),
+            *python_command(),
+            *("-Xutf8", "-m", "leader.cli.scan", root),
             stdin=connection.fileno(),
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command

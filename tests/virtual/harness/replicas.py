@@ -39,9 +39,14 @@ class TimetableCron(Cron):
                 current_process().spawn(partial(shell.run, ["leader", "job", "catch-up"]), environment)
 
 
-def start_replica(cluster, name: str, text: str, zone: str = "UTC", clock_offset_s: float = 0):
-    """Start a replica whose crontab is `text`, with `{user}` in the place of the user column."""
+def start_replica(cluster, name: str, text: str, zone: str = "UTC", clock_offset_s: float = 0, volume=None):
+    """Start a replica whose crontab is `text`, with `{user}` in the place of the user column.
+
+    The directory `volume` becomes its state directory.
+    """
     machine = cluster.install_machine(name)
+    if volume:
+        volume.rename(machine.state)
     machine.cron.stop()
     machine.write_crontab("SHELL=/usr/bin/leader-once\n" + text.format(user="root"))
     machine.step_clock(clock_offset_s)
