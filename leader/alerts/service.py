@@ -7,6 +7,7 @@ from typing import Protocol
 
 from leader import __version__
 from leader.alerts import notifications
+from leader.alerts.alert_log import AlertLog
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
@@ -23,8 +24,10 @@ from leader.base.steps import Steps
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.membership.entry import (
+    ALERT_LOG,
     ALERTS,
     NOTIFICATIONS,
+    SYNC_FAILING,
 )
 from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
 from leader.model.view import ClusterView
@@ -76,6 +79,7 @@ class AlertService:
         """Each receiver's due notifications at the last check."""
         timeout_ms = notifications.NOTIFICATION_TIMEOUT_S * SECOND_MS
         self._engine = AlertEngine(tables, [receiver.name for receiver in self._receivers], timeout_ms)
+        self._log = AlertLog(tables)
         self._job_faults = FaultLog("the problems of job %s cannot be evaluated")
 
     @property
@@ -128,12 +132,14 @@ class AlertService:
 
     def _check(self, group: asyncio.TaskGroup) -> Steps[None]:
         """Evaluate one snapshot of the cluster, start the due deliveries, and record the missed runs."""
-        state, uptime_ms = self.state(), _uptime_ms()
+        state, uptime_ms = self._with_log_senders(self.state()), _uptime_ms()
         self._update_scan_history(state)
         # This is the first use of each history. An older one could have a miss whose forecast is gone.
         of_jobs = yield from job_problems(state)
         yield from self._update_removed_jobs(state)
+        yield from self._log.begin_check(state)
         yield from self._engine.update(state, of_jobs, uptime_ms)
+        yield from self._log.end_check(state)
         for receiver in self._receivers:
             yield from self._start_delivery(group, state, receiver, of_jobs)
         self._publish_failures()
@@ -232,6 +238,15 @@ class AlertService:
         has_failed = self._node in self._cluster.nodes_with_failed(ALERTS)
         is_replaced = has_failed and not others.isdisjoint(self._cluster.alive())
         return others | {self._node} if self._receivers and not is_replaced else others
+
+    def _with_log_senders(self, state: ClusterState) -> ClusterState:
+        """Let the nodes without alert commands act as senders if no other node can, for the log."""
+        # Without a majority, all other nodes look dead.
+        notifiers = (node for node in state.notifiers if node in state.alive or state.view.tolerates < 0)
+        if any(notifiers):
+            return state
+        unable = self._cluster.nodes_with_failed(ALERTS) | self._cluster.nodes_with(SYNC_FAILING)
+        return replace(state, notifiers=(self._cluster.nodes_with(ALERT_LOG) - unable) | {self._node})
 
     def state(self) -> ClusterState:
         """Return the cluster's current state, with that of the alerts. This uses no I/O."""

@@ -28,7 +28,10 @@ class SharedAlertEngineState(NamedTuple):
     """Failures that ended before this time, and are resolved, predate notifications."""
     has_lines: bool = False
     outage_senders: tuple[str, ...] = ()
-    """The nodes that report a lost majority. They are stored because the registry is then unreadable."""
+    """The nodes that report a lost majority. They are stored because the registry is then unreadable.
+
+    There are none until some node has had an alert command.
+    """
 
 
 @immutable

@@ -1,0 +1,93 @@
+"""Log each alert when it opens and when it ends.
+
+Every node logs what changes in the shared alerts, whichever node has raised them. So the lines also reach a
+log if the sender is of an older release, or its container is gone.
+"""
+
+import logging
+from typing import NamedTuple
+
+from leader.alerts.clauses import with_ending
+from leader.alerts.messages import format_line
+from leader.alerts.notification_policy import Alert, Notification
+from leader.alerts.resolver import isolate_problem
+from leader.alerts.tables import AlertTables
+from leader.base import clock
+from leader.base.logs import log
+from leader.base.steps import Steps
+from leader.model.cluster_state import ClusterState
+from leader.problems.kinds import ProblemKind
+
+
+class _AlertVersion(NamedTuple):
+    """What the log has said about an alert."""
+
+    episode: int = 0
+    kind: str = ""
+    lost_run: str = ""
+    """Unlike a failed run, a missed or interrupted one has no other line. So each is logged."""
+    is_open: bool = False
+
+    @classmethod
+    def of(cls, alert: Alert) -> "_AlertVersion":
+        problem = alert.problem
+        is_lost = problem.kind in (ProblemKind.MISSED, ProblemKind.INTERRUPTED)
+        is_open = not (alert.resolution or problem.properties.is_event)
+        return cls(alert.episode, problem.kind, problem.run if is_lost else "", is_open)
+
+
+class AlertLog:
+    """Compares the alerts with those of the previous check. Call both methods at each check."""
+
+    def __init__(self, tables: AlertTables) -> None:
+        self._tables = tables
+        self._versions: dict[tuple[str, ...], _AlertVersion] = {}
+        self._was_synced = False
+
+    def begin_check(self, state: ClusterState) -> Steps[None]:
+        """Skip the alerts from before this agent's start, or each deploy would log them again."""
+
+        def skip(alert: Alert) -> None:
+            self._versions[alert.problem.key] = _AlertVersion.of(alert)
+
+        if not self._was_synced:
+            yield from self._tables.for_each_alert(skip)
+        self._was_synced = state.is_synced
+
+    def end_check(self, state: ClusterState) -> Steps[None]:
+        """Log the alerts that have opened or ended."""
+        previous, self._versions = self._versions, {}
+
+        def compare(alert: Alert) -> None:
+            problem = alert.problem
+            old = previous.get(problem.key, _AlertVersion())
+            new = self._versions[problem.key] = _AlertVersion.of(alert)
+            # The first sync may bring old alerts in the middle of a check.
+            if new == old or not (state.is_synced or (problem.is_local and problem.node == state.view.node)):
+                return
+            # A job can recover before its failure is noticed, so both lines may be due at once.
+            # A lower episode means that the alert was withdrawn.
+            has_opened = new.is_open or (
+                new.episode >= max(1, old.episode) and new != old._replace(is_open=False)
+            )
+            with isolate_problem(state, problem):
+                if has_opened:
+                    _log_line(state, Notification(alert, reports_problem=True, is_final=False))
+                if alert.resolution and (has_opened or old.is_open):
+                    _log_line(state, Notification(alert, reports_problem=False, is_final=True))
+
+        yield from self._tables.for_each_alert(compare)
+
+
+def _log_line(state: ClusterState, notification: Notification) -> None:
+    problem = notification.alert.problem
+    change, level = ("ended", logging.INFO) if notification.is_final else ("opened", logging.WARNING)
+    fields = {"alert": change, "kind": str(problem.kind)}
+    if problem.job:
+        fields["job"] = problem.job
+        history = state.jobs.get((problem.job, problem.election))
+        if history and (run := history.find(problem.run)) and not run.is_manual:
+            fields["scheduled"] = clock.utc_iso(run.tick_ms)
+    # The rate limit applies to each event, and must not hide the other jobs of an outage.
+    extra = {"event": problem.key, "fields": fields}
+    log.log(level, "alert %s: %s", change, format_line(with_ending(state, notification)), extra=extra)
