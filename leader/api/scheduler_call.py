@@ -14,7 +14,7 @@ from leader.api.claims import JobInvocation
 from leader.errors import Undecided, suppress
 from leader.model.gap import MAX_CALL_DELAY_MS
 
-DUE_VARIABLE, REPORT_PIPE_VARIABLE = "LEADER_CRON_DUE_MS", "LEADER_CRON_REPORT_FD"
+DUE_VARIABLE, REPORT_PIPE_VARIABLE = "LEADER_CRON_DUE_MS", "LEADER_CRON_START_FD"
 
 
 class SchedulerCall:

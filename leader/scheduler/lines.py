@@ -45,6 +45,8 @@ def read_scheduler_crontab(file: str, socket: str, scheduler_pid: int) -> Schedu
         umask=own_umask(),
         pid=scheduler_pid,
         start_time=process_start_time(scheduler_pid).decode(),
+        # This runs in a child of the scheduler. Under gVisor, no child may follow that link.
+        directory="" if os.access(f"/proc/{scheduler_pid}/cwd", os.F_OK) else str(Path.cwd()),
     )
 
 

@@ -16,6 +16,7 @@ from pathlib import Path
 import psutil
 
 from leader.base import clock
+from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.support.agents import quorum_of, short_directory
 from tests.support.polling import WAIT_TIMEOUT_S, until
@@ -23,6 +24,7 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 PROGRAMS = Path(sys.executable).parent
 IN_NAMESPACE = ("setpriv", "--pdeathsig=KILL", "unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
 COMMAND = "exec leader cron crontab"
+JSON_COMMAND = "exec leader cron --log json crontab"
 
 
 class Replica:
@@ -57,6 +59,12 @@ class Replica:
         return self._stderr.read_text()
 
     @property
+    def objects(self) -> list[dict]:
+        """The lines of both streams, each of which must be a JSON object."""
+        lines = (self._stdout.read_text() + self.agent_log).splitlines()
+        return [{**json.loads(line)} for line in lines]
+
+    @property
     def is_running(self) -> bool:
         return self.process.poll() is None
 
@@ -83,7 +91,9 @@ class Replica:
         return self.is_running and self.run("is-leader", "--timeout=30s").returncode == 0
 
     def wait_until_ready(self) -> None:
-        until(lambda: "crontabs scanned" in self.agent_log, f"{self.name} has scanned its crontab")
+        until(
+            lambda: "crontabs scanned" in self.agent_log + self.output, f"{self.name} has scanned its crontab"
+        )
 
     def signal(self, number: int = signal.SIGTERM) -> None:
         self.init.send_signal(number)
@@ -95,7 +105,8 @@ class Replica:
 class ReplicaGroup:
     """The replicas of one image. They share the directory `app`, and a wall clock that a test can set."""
 
-    def __init__(self, directory: Path, urls: list[str]) -> None:
+    def __init__(self, directory: Path, servers: LocalRedisServers) -> None:
+        self.servers = servers
         self.directory, self.app = directory, directory / "app"
         self.app.mkdir()
         self.replicas: list[Replica] = []
@@ -104,7 +115,7 @@ class ReplicaGroup:
             **self.clock.environment,
             "PATH": f"{PROGRAMS}:{os.defpath}",
             "LEADER_CLUSTER": "test",
-            "LEADER_QUORUM": " ".join(urls),
+            "LEADER_QUORUM": " ".join(servers.urls),
             "LEADER_ON_TROUBLE": 'echo "$LEADER_TEXT" >> alerts',
         }
 
@@ -152,7 +163,7 @@ class ReplicaGroup:
 def replica_group(servers: int = 3) -> Iterator[ReplicaGroup]:
     """Start Redis servers, and kill all replicas at the end."""
     with quorum_of(servers, transport="tcp") as quorum, short_directory() as directory:
-        group = ReplicaGroup(directory, list(quorum.urls))
+        group = ReplicaGroup(directory, quorum)
         try:
             yield group
         finally:

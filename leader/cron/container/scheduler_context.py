@@ -63,4 +63,4 @@ def scheduler_job_context(crontab: SchedulerCrontab, settings: Mapping[str, str]
     inherited = {name: value for name, _, value in variables if name and name not in SECRET_VARIABLES}
     # Without a passwd entry, LOGNAME is part of a generated job name. As in cron, no line can change it.
     environment = {**inherited, **settings, "LOGNAME": crontab.user}
-    return SchedulerJobContext(environment, f"{process}/cwd", crontab.umask)
+    return SchedulerJobContext(environment, crontab.directory or f"{process}/cwd", crontab.umask)

@@ -36,6 +36,8 @@ class SchedulerCrontab:
     pid: int
     start_time: str
     """With `pid`, it identifies the process. A restarted container repeats its process IDs."""
+    directory: str = ""
+    """The scheduler's working directory, only where other processes cannot reach it through /proc."""
 
     @property
     def socket(self) -> str:
@@ -59,7 +61,10 @@ def publish_scheduler_crontab(crontab: SchedulerCrontab) -> None:
     Raises:
         OSError: the file cannot be written.
     """
-    replace(scheduler_file(crontab.socket), json.dumps(asdict(crontab)), durably=False, mode=FILE_MODE)
+    document = asdict(crontab)
+    if not crontab.directory:
+        del document["directory"]  # the commands of 0.7 reject an unknown field
+    replace(scheduler_file(crontab.socket), json.dumps(document), durably=False, mode=FILE_MODE)
 
 
 def find_scheduler_crontab(socket: str) -> SchedulerCrontab | None:
