@@ -102,6 +102,7 @@ PROCESS = [
     "integration/test_agent_reload.py",
     "integration/test_run_log_follow.py",
     "e2e/test_container_cron.py",
+    "e2e/test_container_json_log.py",
     "integration/test_run_log_small_disk.py",
     # The guards and the library.
     "e2e/test_is_leader_faults.py",

@@ -3,10 +3,14 @@
 import os
 import signal
 import subprocess
+import time
+from contextlib import suppress
 
 import psutil
 import pytest
 
+from leader.base.replica import AGENT_STOP_SIGNAL
+from leader.scheduler.service import KILL_GRACE_NS
 from tests.support.polling import until
 from tests.support.replicas import COMMAND, replica_group
 
@@ -49,6 +53,7 @@ def test_each_line_runs_once_and_is_logged_only_where_it_runs(group):
     for replica in group.replicas:
         replica.signal()
         assert replica.wait() == 0
+        assert " nonce=" not in replica.agent_log, "the agent has logged a start or an end again"
     logs = {}
     for line in "".join(replica.output for replica in group.replicas).splitlines():
         job, _, text = line.partition(" | ")
@@ -69,6 +74,7 @@ def test_scheduled_and_manual_runs_get_the_schedulers_conditions_without_its_sec
     replica = group.start(f"MODE=nightly\n{line}", 1, entrypoint=entrypoint)
     (group.app / "crontab").write_text("* * * * * LEADER_JOB=show false\n")
     assert replica.run("job", "run", "show", "--timeout=30s").returncode == 0
+    until(lambda: "job=show state=done" in replica.agent_log, "the agent has logged the manual run")
     manual = dict(line.split("=", 1) for line in group.lines("conditions"))
     group.set_time(1)
     until(lambda: "show | leader: done" in replica.output, "the scheduled run has ended")
@@ -84,7 +90,7 @@ def test_minute_that_is_noticed_late_is_skipped_and_logged(group):
     """The next one runs."""
     replica = group.start("* * * * * echo $LEADER_TICK >> ran\n", 1)
     group.set_time(1, 11)
-    until(lambda: "leader cron | skipped" in replica.output, "the minute is skipped")
+    until(lambda: "leader cron | warning: skipped" in replica.output, "the minute is skipped")
     group.set_time(2)
     assert [tick[11:] for tick in until(lambda: group.lines("ran"), "a run has started")] == ["12:02:00Z"]
 
@@ -99,9 +105,24 @@ def test_commands_give_advice_for_a_container(group):
     assert "ssh" not in refusal
     assert "LEADER_KEEP_OUTPUT" in follower.run("config", "set", "jobs.keep_output", "true").stderr
     assert "LEADER_LEASE" in follower.run("quorum", "--lease", "5s").stderr
+    assert leader.run("job", "run", "rare", "--timeout=30s").returncode == 0
+    assert "LEADER_KEEP_OUTPUT=true" in leader.run("job", "logs", "rare", "--timeout=30s").stderr
+    last_run = "job", "logs", "rare", "--run=last", "--timeout=30s"
+    until(lambda: "LEADER_LOG_OUTPUT=true" in leader.run(*last_run).stderr, "the run is in the run log")
     report = follower.query("doctor")
     assert f"crontab {group.app}/crontab" in report["checked"]
     assert [each for each in report["findings"] if each["code"].startswith("crontab")] == []
+
+
+@pytest.mark.timing
+def test_new_job_on_a_follower_advises_to_wait_for_a_leader_with_its_line(group):
+    """The old replica leads, and could not run it by hand. The new one has also logged its warning."""
+    group.start(f"{NEVER} true\n", 1)
+    (group.app / "crontab").write_text("1 * * * * LEADER_JOB=new true\nCRON_TZ=UTC\n")
+    new = group.add()
+    until(lambda: "leader job run new" in new.output, "the call has ended", 120)
+    assert "wait until a replica with this line leads" in new.output
+    assert f"leader cron | warning: {group.app}/crontab:2: " in new.output
 
 
 def test_status_of_a_single_replica_recommends_another_one_and_a_variable(group):
@@ -172,15 +193,70 @@ def test_stop_waits_for_a_manual_run(group):
     assert (group.app / "ended").exists()
 
 
-def test_second_signal_stops_the_jobs(group):
+@pytest.mark.parametrize(("first", "second"), [(signal.SIGINT, signal.SIGQUIT), (signal.SIGTERM,) * 2])
+def test_second_signal_stops_the_jobs(group, first, second):
     """The agent still records the result."""
     replica = start_waiting_job(group)
-    replica.signal(signal.SIGINT)
+    replica.signal(first)
     until(lambda: PAUSED in replica.agent_log, "the replica has handed over")
-    replica.signal(signal.SIGQUIT)
+    replica.signal(second)
     assert replica.wait() == 0
     assert "slow | leader: failed with exit code 143" in replica.output
-    assert "job=slow state=failed" in replica.agent_log
+    assert recorded_state(group, "slow") == "failed"
+
+
+def recorded_state(group, job: str) -> str:
+    """Start another replica, and return the state in which it finds a job."""
+    successor = group.add()
+    successor.wait_until_ready()
+    group.leader()
+    return until(lambda: successor.query("job", "runs", job)["runs"][0]["state"], "the run is listed")
+
+
+def test_sigterm_to_all_processes_lets_the_job_finish_and_records_it(group):
+    """The init process gets it last, so that its copy cannot merge with the scheduler's own signal."""
+    replica = group.start(f"1 * * * * LEADER_JOB=slow; trap : TERM; {WAITING}", 1)
+    group.set_time(1)
+    until(lambda: group.lines("began"), "the job has started")
+    for process in replica.init.children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            process.terminate()
+    until(lambda: PAUSED in replica.agent_log, "the replica has handed over")
+    replica.signal()
+    time.sleep(KILL_GRACE_NS / 1e9 + 1)  # a second request would have killed the job by now
+    (group.app / "go").touch()
+    assert replica.wait() == 0
+    assert "slow | finished\nslow | leader: done" in replica.output
+    assert recorded_state(group, "slow") == "done"
+
+
+def test_reload_signals_end_neither_the_scheduler_nor_its_agent(group):
+    """The first ones arrive while the scheduler starts."""
+    (group.app / "crontab").write_text(f"{NEVER} true\n")
+    replica = group.add()
+    for find_process in (lambda: replica.scheduler, lambda: replica.agent, lambda: replica.init):
+        process = until(find_process, "the process exists")
+        for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGHUP):
+            process.send_signal(number)
+        until(lambda: "agent starts" in replica.agent_log, "the agent has started")
+    group.leader()
+    replica.signal()
+    assert replica.wait() == 0
+    assert "the crontab is not reloaded" in replica.output
+
+
+def test_applications_pythonpath_reaches_jobs_and_alert_commands_but_breaks_nothing(group):
+    """It has modules that the scheduler, the agent, the scanner and the guard would import."""
+    (libraries := group.app / "libraries").mkdir()
+    for module in ("redis", "psutil", "leader"):
+        (libraries / f"{module}.py").write_text("raise SystemExit('the wrong library')")
+    group.environment |= {"PYTHONPATH": str(libraries), "LEADER_ON_TROUBLE": "echo $PYTHONPATH >> paths"}
+    replica = group.start("1 * * * * echo $PYTHONPATH >> paths\n", 1)
+    replica.signal(signal.SIGHUP)
+    until(lambda: replica.agent_log.count("guarded_lines=1") == 2, "the reloaded agent has the line")
+    replica.run("config", "test-alert")
+    group.set_time(1)
+    until(lambda: group.lines("paths") == [str(libraries)] * 2, "both have the variable")
 
 
 @pytest.mark.parametrize("has_own_pause", [False, True])
@@ -198,7 +274,7 @@ def test_restart_forgets_the_pause_of_the_stop_but_keeps_an_operators(group, has
     assert (pause and pause["reason"]) == ("repair" if has_own_pause else None)
 
 
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+@pytest.mark.parametrize("number", [signal.SIGKILL, AGENT_STOP_SIGNAL])
 def test_replica_fails_without_its_agent_although_a_job_is_running(group, number):
     """Even a clean exit of the agent is a failure, unless the scheduler has asked for it."""
     replica = start_waiting_job(group)
@@ -244,6 +320,7 @@ def test_second_scheduler_is_refused_and_leaves_the_copy_alone(group):
     replica = group.start(f"{NEVER} true\n", 1)
     copy = replica.runtime / "leader.sock.cron"
     content = copy.read_bytes()
+    assert b'"directory"' not in content, "the commands of 0.7 could not read it"
     second = replica.run("cron", "/dev/null")
     assert (second.returncode, second.stderr.count("\n"), copy.read_bytes()) == (75, 1, content)
     copy.unlink()

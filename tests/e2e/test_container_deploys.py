@@ -1,5 +1,7 @@
 """Deploys replace the replicas of `leader cron`, in real time."""
 
+import shutil
+import signal
 import time
 from datetime import datetime
 from zoneinfo import ZoneInfo
@@ -8,7 +10,7 @@ import pytest
 
 from leader.base.clock import wall_ms
 from tests.support.polling import until
-from tests.support.replicas import replica_group
+from tests.support.replicas import COMMAND, JSON_COMMAND, replica_group
 
 pytestmark = [
     pytest.mark.slow,
@@ -64,10 +66,14 @@ def test_ten_rolling_deploys_at_the_minute_lose_interrupt_and_double_no_run(grou
     for file in ("quick", "began", "ended", "own", "checked"):
         assert [tick[11:] for tick in group.lines(file)] == expected, file
     assert group.lines("alerts") == []
+    assert not any("alert opened" in replica.agent_log for replica in group.replicas)
     assert group.leader().run("health").returncode == 0
 
 
-def test_runs_missed_while_all_replicas_are_stopped_are_reported_or_caught_up_within_four_minutes(group):
+@pytest.mark.parametrize("command", [COMMAND, JSON_COMMAND], ids=["text", "json"])
+def test_runs_missed_while_all_replicas_are_stopped_are_reported_or_caught_up_within_four_minutes(
+    group, command
+):
     """A further deploy during the late run lets it finish. Catching up needs the servers' own time."""
     due = datetime.fromtimestamp((wall_ms() // 60_000 + 3) * 60, ZoneInfo("Asia/Kolkata"))
 
@@ -85,14 +91,40 @@ def test_runs_missed_while_all_replicas_are_stopped_are_reported_or_caught_up_wi
     for replica in old:
         replica.signal()
     sleep_until(5)
-    new = {replica.name: replica for replica in (group.add(), group.add())}
+    new = {replica.name: replica for replica in (group.add(entrypoint=command) for _ in range(2))}
     until(lambda: group.lines("ran") and "plain" in str(group.lines("alerts")), "both are handled", 240)
     runner = new[group.lines("ran")[0]]
     runner.signal()
-    until(lambda: "this node is paused" in runner.agent_log, "the replica has handed over")
+    until(lambda: "this node is paused" in runner.agent_log + runner.output, "the replica has handed over")
     (group.app / "go").touch()
     assert runner.wait() == 0
-    assert "owed | leader: started" in runner.output
-    assert "owed | pg://shop\nowed | leader: done" in runner.output
+    if command == JSON_COMMAND:
+        of_run = [each for each in runner.objects if each.get("job") == "owed" and "scheduled" in each]
+        _start, output, end = (each for each in of_run if "alert" not in each)
+        assert (output["message"], end["result"]) == ("pg://shop", "done")
+    else:
+        assert "owed | leader: started" in runner.output
+        assert "owed | pg://shop\nowed | leader: done" in runner.output
     sleep_until(310)
     assert group.lines("ran") == [runner.name]
+
+
+@pytest.mark.parametrize("keeps_state", [True, False], ids=["same-container", "new-container"])
+def test_replica_that_is_killed_every_minute_alerts_within_five_minutes(group, keeps_state):
+    """It is down at 12:02, and at each minute from then on."""
+    replica = group.start(
+        "1 12 * * * LEADER_JOB=broken false\n1 12 * * * LEADER_JOB=hog sleep 600\n"
+        "2 12 * * * LEADER_JOB=daily true\n",
+        1,
+    )
+    texts_by_minute = {5: ("broken failed", "hog was interrupted"), 6: ("daily was missed",)}
+    for minute in range(7):
+        group.sleep_until(minute, 57 if minute else 50)
+        replica.signal(signal.SIGKILL)
+        replica.wait()
+        for text in texts_by_minute.get(minute, ()):
+            assert text in str(group.lines("alerts"))
+            assert any(f"alert opened: {text}" in each.agent_log for each in group.replicas)
+        shutil.rmtree(replica.runtime)
+        group.sleep_until(minute, 61 if minute else 50)
+        replica = group.add(replica.name if keeps_state else "")

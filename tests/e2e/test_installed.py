@@ -1,6 +1,7 @@
 """The installed command, in a path with spaces and behind symbolic links."""
 
 import os
+import shutil
 import socket
 from pathlib import Path
 
@@ -71,3 +72,16 @@ def test_python_process_is_named_leader(programs: Path, tmp_path: Path) -> None:
             with asking:
                 name = Path(f"/proc/{process.pid}/comm").read_text()
     assert name == "leader\n"
+
+
+@pytest.mark.parametrize(("name", "code"), [("leader", 3), ("leader-once", 2)])
+def test_pythonpath_is_ignored_only_in_a_virtual_environment(programs, tmp_path, name, code) -> None:
+    """A user of pipx has links to both scripts. `pip install --target` copies them."""
+    (tmp_path / "leader.py").write_text("raise SystemExit(42)")
+    for directory, place in (("pipx", os.symlink), ("a target", shutil.copy)):
+        (tmp_path / directory).mkdir()
+        for script in (name, f"{name}-python"):
+            place(programs / script, tmp_path / directory / script)
+    variables = {"PYTHONPATH": str(tmp_path), "LEADER_SOCKET": str(tmp_path / "absent")}
+    directories = programs, tmp_path / "pipx", tmp_path / "a target"
+    assert [run_command(each / name, "is-leader", **variables)[0] for each in directories] == [code, code, 42]
