@@ -125,7 +125,7 @@ def prepare_scheduler() -> None:
     """Keep the signals of `leader cron` pending until it can handle them, and give it an init if needed."""
     import signal
 
-    from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS
+    from leader.cron.container.replica import FORWARDED_AS, SCHEDULER_SIGNALS
 
     signal.pthread_sigmask(signal.SIG_BLOCK, SCHEDULER_SIGNALS)
     fork_if_pid1(FORWARDED_AS)

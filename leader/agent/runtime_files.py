@@ -12,8 +12,8 @@ from pathlib import Path
 from leader.base.files import FileLock
 from leader.base.immutable import immutable
 from leader.base.logs import log
-from leader.base.replica import is_replica_agent
 from leader.config.model import ApiConfig
+from leader.cron.container.replica import is_replica_agent
 from leader.election.store import make_directory
 from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
 from leader.server.peers import has_peer_credentials, is_private_socket

@@ -2,7 +2,7 @@
 
 SIGTERM or SIGINT hands over and exits; a second one exits immediately. SIGHUP validates the configuration
 and re-executes, keeping the sockets and locks and releasing no lease: the new process resumes the old one's
-leaderships (rule R5). The agent of `leader cron` stops only at a signal of its own (`base/replica.py`).
+leaderships (rule R5). The agent of `leader cron` stops only at a signal of its own (`AGENT_STOP_SIGNAL`).
 """
 
 import asyncio
@@ -29,8 +29,8 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.files import FileLock
 from leader.base.logs import log
 from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
-from leader.base.replica import AGENT_SIGNALS, AGENT_STOP_SIGNAL, is_replica_agent
 from leader.config.model import Config
+from leader.cron.container.replica import AGENT_SIGNALS, AGENT_STOP_SIGNAL, is_replica_agent
 from leader.election.configuration import compatibility_key
 from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id

@@ -10,10 +10,11 @@ def add_job_user_command(user: str) -> str:
 
 
 def enable_output_advice(keys: Sequence[str], *, is_replica: bool) -> str:
-    """Say how to turn on `keep_output` or `log_output`. A replica has variables for them."""
+    """Say how to turn on `jobs.keep_output` or `jobs.log_output`. A replica has variables for them."""
     if is_replica:
-        return f"deploy all replicas with {' and '.join(f'LEADER_{key.upper()}=true' for key in keys)}"
-    return f"run {' and '.join(f'`leader config set jobs.{key} true`' for key in keys)} on every node"
+        variables = (f"LEADER_{key.removeprefix('jobs.').upper()}=true" for key in keys)
+        return f"deploy all replicas with {' and '.join(variables)}"
+    return f"run {' and '.join(f'`leader config set {key} true`' for key in keys)} on every node"
 
 
 def format_list_arguments(items: Sequence[str]) -> str:

@@ -23,10 +23,10 @@ from leader.cron.parser import (
     CrontabLine,
     ParsedCrontab,
 )
+from leader.cron.schedule_spelling import spelling_hint
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
 from leader.doctor.cron_shell_rules import BASH_BUILTINS
-from leader.doctor.schedule_spelling import spelling_hint
 from leader.jobs.start import BUILT_IN
 
 COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")

@@ -17,12 +17,12 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS
 from leader.base.logs import log
-from leader.base.replica import is_replica_agent
 from leader.base.sanitize import printable
 from leader.base.scheduling import run_in_thread
 from leader.base.setting_commands import enable_output_advice
 from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
 from leader.config.model import Config
+from leader.cron.container.replica import is_replica_agent
 from leader.model.job_history import JobHistory
 from leader.model.output_chunks import MAX_UPLOAD_PAUSE_S, UPLOAD_TIMEOUT_S
 from leader.model.output_deletions import OutputDeletions, is_output_deleted
@@ -236,7 +236,10 @@ class OutputLog:
             LogUnavailableError: the file cannot be read.
         """
         if not self._settings.is_output_logged:
-            keys = {"keep_output": self._settings.keep_output, "log_output": self._settings.log_output}
+            keys = {
+                "jobs.keep_output": self._settings.keep_output,
+                "jobs.log_output": self._settings.log_output,
+            }
             missing = [key for key, is_on in keys.items() if not is_on]
             advice = enable_output_advice(missing, is_replica=is_replica_agent())
             reason = f"logging is off on {self._node}: for later runs, {advice}"

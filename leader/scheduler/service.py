@@ -13,11 +13,11 @@ from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_MS, SECOND_NS
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
-from leader.base.replica import AGENT_STOP_SIGNAL, RELOAD_SIGNALS, SCHEDULER_SIGNALS
 from leader.cron.container.container_log import ContainerLog
 from leader.cron.container.log_formats import LOG_STYLE_VARIABLE, run_fields
 from leader.cron.container.logged_calls import CallMonitor, LoggedCall, describe_exit
 from leader.cron.container.output_pipe import CLOSED
+from leader.cron.container.replica import AGENT_STOP_SIGNAL, RELOAD_SIGNALS, SCHEDULER_SIGNALS
 from leader.cron.container.scheduler_context import scheduler_job_context
 from leader.cron.container.scheduler_file import (
     SchedulerCrontab,

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from leader.base.durations import MILLISECOND_NS
-from leader.base.replica import FORWARDED_AS, STOP_SIGNALS
+from leader.cron.container.replica import FORWARDED_AS, STOP_SIGNALS
 
 MAX_COPY_DELAY_NS = 200 * MILLISECOND_NS
 

@@ -179,6 +179,8 @@ class NoSocket:
 class Host:
     """A fake owner of connections that responds like the agent's HTTP server."""
 
+    path = None
+
     router: Router
     limits: HttpServerLimits = field(default_factory=HttpServerLimits)
     turns: FairRequestScheduler = field(default_factory=lambda: FairRequestScheduler(1000))

@@ -14,10 +14,10 @@ from functools import partial
 from leader.base import clock
 from leader.base.paths import choose_client_socket
 from leader.base.plurals import format_count
-from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS, STOP_SIGNALS
 from leader.base.sanitize import printable
 from leader.cron.container.container_log import ContainerLog
 from leader.cron.container.log_formats import LOG_FORMATS, JsonErrorStream, LogFormat
+from leader.cron.container.replica import FORWARDED_AS, SCHEDULER_SIGNALS, STOP_SIGNALS
 from leader.cron.container.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
 from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.errors import ConfigurationError, UsageError

@@ -5,7 +5,7 @@ from signal import SIGCHLD, SIGHUP, SIGINT, SIGTERM, SIGUSR2
 import pytest
 
 from leader.base.durations import MILLISECOND_NS
-from leader.base.replica import FORWARDED_AS
+from leader.cron.container.replica import FORWARDED_AS
 from leader.scheduler.stop_requests import StopRequests
 
 FROM_INIT = FORWARDED_AS[SIGTERM]
