@@ -12,8 +12,8 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.base.durations import SECOND_NS
-from leader.base.python_command import python_command
 from leader.demo.nodes import DemoNode, clean_environment
+from leader.jobs.start import python_command
 from leader.tui.demo import DemoGuardRow, DemoTick
 
 ONCE, IS_LEADER = GUARDS = ("leader-once", "is-leader &&")

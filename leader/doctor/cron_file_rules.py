@@ -10,6 +10,7 @@ from pathlib import PurePath
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
 from leader.cron.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
+from leader.cron.container.schedule_spelling import spelling_hint
 from leader.cron.crontab_file import UTF16_MARKS, has_cr_line_endings
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect
 from leader.cron.guard_coverage import HARMLESS
@@ -23,7 +24,6 @@ from leader.cron.parser import (
     CrontabLine,
     ParsedCrontab,
 )
-from leader.cron.schedule_spelling import spelling_hint
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
 from leader.doctor.cron_shell_rules import BASH_BUILTINS

@@ -14,10 +14,10 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
-from leader.base.python_command import python_command
 from leader.cron.container.scheduler_file import has_scheduler_file
 from leader.inventory.crontab_versions import CrontabVersions
 from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
+from leader.jobs.start import python_command
 from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
 
 SCAN_SOCKET = "/run/leader-scan.sock"

@@ -1,4 +1,4 @@
-"""Cron's spelling of the schedule fields that other schedulers accept."""
+"""Cron's spelling of the schedule fields that schedulers for containers, such as supercronic, accept."""
 
 import calendar
 import re
