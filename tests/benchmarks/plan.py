@@ -95,6 +95,7 @@ PLAN: tuple[Group, ...] = (
     (Step("service_restart", "", (), ("--times", "2"), 2.6, 1.6),),
     (Step("service_cost", "", (), None, 2.7),),
     (Step("container_cron", "", (), None, 3.0),),
+    (Step("container_log", "", (), None, 2.0),),
     (Step("previous_failover", "", (), ("--quick",), 3.0, 1.0),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
     (Step("previous_release", "", (), ("--quick",), 0.9, 0.5),),

@@ -127,6 +127,15 @@ OTHERS = (
         ("RSS", "ratio"),
     ),
     PublishedRow("Memory of each of its running calls", "container-cron", "a running call", ("PSS",)),
+    *(
+        PublishedRow(
+            f"200,000 {case} under `leader cron --log json`", "container-log", case, ("time", "ratio")
+        )
+        for case in ("plain lines", "JSON lines")
+    ),
+    PublishedRow(
+        "Peak memory of `leader cron` meanwhile", "container-log", "the logging scheduler", ("RSS",)
+    ),
     PublishedRow(
         "Latest end of a job that ignores SIGTERM, relative to the lease deadline",
         "deadline",
