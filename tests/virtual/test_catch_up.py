@@ -204,8 +204,8 @@ def test_every_screen_shows_the_forecast_until_the_run_starts_late(cluster):
         lines = "\n".join(sent.text for sent in cluster.alerts.received).splitlines()
         return [line for line in lines if line.startswith("backup ")]
 
-    cluster.wait_until("02:16")
-    assert not backup_alerts()  # the run has five minutes to start
+    cluster.wait_until("02:15:30")
+    assert not backup_alerts()  # the miss is found by 02:10:30, and the run has five minutes to start
     cluster.wait_until("02:18:30")
     leader.output_of(LAUNCH)
     assert_one_late_start(cluster, by="02:20:30")
