@@ -1,4 +1,4 @@
-"""Stages everything outside the virtual environment: command links, units, crontab and documentation.
+"""Stages everything outside the virtual environment: commands, units, crontab and documentation.
 
 The only configuration files are the launcher's crontab and two for needrestart, so an upgrade never prompts
 about `leader.toml`.
@@ -49,8 +49,10 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
     """Stage the command, the units, manual pages, completions and documents."""
     (root / "etc/leader").mkdir(parents=True)
     (root / "usr/bin").mkdir(parents=True)
+    # These must be copies. With a link, SELinux would use the target's label, which is that of a library.
+    # Cron may not execute a library as its shell, and a service started from one may not connect to Redis.
     for name in COMMANDS:
-        (root / "usr/bin" / name).symlink_to(f"../lib/leader/bin/{name}")
+        shutil.copy(root / PREFIX / "bin" / name, root / "usr/bin")
     shutil.copy(PACKAGING / "systemd/hold", root / PREFIX / "hold")
     copy(PACKAGING / "cron/leader-catch-up", (root / LAUNCHER_CRONTAB).parent)
     for target in (root / NEEDRESTART_HOOK, root / NEEDRESTART_SETTINGS):

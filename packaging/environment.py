@@ -24,6 +24,8 @@ LOCK_FILE = PACKAGING / "lock/runtime.txt"
 CACHE = PROJECT / "build/dependencies"
 UNUSED_DIRECTORIES = ("bin", "*/tests", "*/test", "*/include", "*.data")
 INSTALLER_RECORDS = ("RECORD", "direct_url.json", "INSTALLER", "REQUESTED")
+END_OF_FAST_PATH = "# Continue in leader-python.\n"
+"""Below this line, the script `leader` searches beside itself, which would fail for its copy in /usr/bin."""
 PYTHON_LAUNCHERS = {"leader-python": "leader-python", "leader-once": "leader-once-python"}
 """Installed names and their sources. At this fixed path, leader-once needs no shell wrapper."""
 LAUNCHER_HEADER = f"""\
@@ -68,7 +70,8 @@ def create_environment(root: Path, machine: str) -> Path:
     programs.mkdir()
     for name in ("python", "python3"):
         (programs / name).symlink_to("../interpreter")
-    shutil.copy(PACKAGING / "bin/leader", programs)
+    fast_path, _search = (PACKAGING / "bin/leader").read_text().split(END_OF_FAST_PATH)
+    (programs / "leader").write_text(f'{fast_path}exec /{PREFIX}/bin/leader-python "$@"\n')
     for name, source in PYTHON_LAUNCHERS.items():
         script = (PACKAGING / "bin" / source).read_text()
         (programs / name).write_text(script.replace("#!python\n", LAUNCHER_HEADER, 1))

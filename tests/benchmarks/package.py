@@ -1,4 +1,4 @@
-"""Size of the package, and speed of its guards relative to a package that is built for one Python.
+"""Size of the package, and speed of its guards relative to the previous release's package.
 
     python -m tests.benchmarks.package [--rounds 30]
 
@@ -14,14 +14,13 @@ from statistics import median
 
 from tests.benchmarks.published import PACKAGE_SIZE, PACKAGED_GUARDS
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
+from tests.e2e.released import PREVIOUS_RELEASE, VERSIONS
 from tests.packaging.built import build
 from tests.packaging.installed import installed, lead
 from tests.packaging.machine import Machine
 from tests.packaging.released import build_released_package
 from tests.support.agents import short_directory
 
-BASELINE = "20b54ae8"
-"""The last commit whose package had its own bytecode, and fitted only one Python."""
 MAX_RATIO = 1.05
 SETTINGS = """\
 [jobs]
@@ -55,7 +54,7 @@ def main() -> int:
     rounds = parser.parse_args().rounds
     with short_directory() as directory:
         package = build("deb", directory / "new", "--compression=zstd")
-        baseline = build_released_package(BASELINE, package, directory)
+        baseline = build_released_package(PREVIOUS_RELEASE, package, directory)
         with installed(package) as new, installed(baseline) as old:
             report_size(new, package.stat().st_size)
             for node in (new, old):
@@ -81,7 +80,7 @@ def compare(case: str, nodes: Sequence[Machine], command: str, expected_code: in
         Figure("time", median(new for new, _ in pairs), "ms"),
         Figure("time ratio", median(new / old for new, old in pairs), "times", most=MAX_RATIO),
     )
-    report_row(case, OWN, figures, f"medians of {rounds} rounds; against commit {BASELINE}")
+    report_row(case, OWN, figures, f"medians of {rounds} rounds; against {VERSIONS[PREVIOUS_RELEASE]}")
 
 
 if __name__ == "__main__":

@@ -108,7 +108,7 @@ OTHERS = (
     ),
     PublishedRow("Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed")),
     *(
-        PublishedRow(f"{case}, against a package for one Python", "package", case, ("time", "time ratio"))
+        PublishedRow(f"{case}, against the previous release", "package", case, ("time", "time ratio"))
         for case in PACKAGED_GUARDS
     ),
     PublishedRow(

@@ -182,13 +182,14 @@ def test_upgrade_of_leader_leaves_nothing_to_restart(host: Machine) -> None:
     host.do(REMOVE_MOUNT_NAMESPACE)
     lead(host)
     host.do("systemd-run --unit=backup leader once backup -- sleep 600")
+    host.do("systemd-run --unit=report /usr/bin/leader-once -c 'sleep 600'")
     time.sleep(2 * SCRIPT_AGE_TOLERANCE_S)
 
     host.do(f"dpkg --install {SHARED}/leader.deb", within_s=TIMEOUT_S)
     host.wait_for_log("leader", "agent starts", count=3)
     assert outdated_units(host) == set()
     host.do(f"rm {SETTINGS}")
-    assert outdated_units(host) == {"leader", "backup"}
+    assert outdated_units(host) == {"leader", "backup", "report"}
 
 
 def test_hook_during_a_reload_keeps_the_term_and_the_task(host: Machine) -> None:

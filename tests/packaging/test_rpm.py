@@ -57,5 +57,5 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         booted.wait_for_log("leader", "cause=released")
         assert booted.do("ls /etc/leader") == "leader.toml"
         assert not booted.succeeds(
-            "test -e /usr/lib/leader -o -L /usr/bin/leader -o -e /etc/cron.d/leader-catch-up"
+            "test -e /usr/lib/leader -o -e /usr/bin/leader -o -e /etc/cron.d/leader-catch-up"
         )
