@@ -1,8 +1,9 @@
-# Functions that connect the package to one of the machine's Pythons. The build copies them into the scripts.
+# Functions that keep the package's Python environment usable. The build copies them into the scripts.
 # The package's bin/python points to the link `interpreter`, which is created here, as is all bytecode.
 # shellcheck shell=sh
 
 PREFIX=/usr/lib/leader
+SNAPSHOT=$PREFIX/snapshot
 GUARD_START_S=2
 
 # Print the names of the Pythons for which the package has libraries, oldest first.
@@ -55,9 +56,36 @@ keep_fixed_python() {
     ! has_fixed_python || ln -sfn "$(readlink -f "$PREFIX/bin/python")" "$PREFIX/interpreter"
 }
 
-# Let the guards that have just started import their modules, before those files are deleted.
+# Let the guards that have just started import their modules, before those files are replaced or deleted.
 wait_for_starting_guards() {
     sleep "$GUARD_START_S"
+}
+
+# Before another version is unpacked: let new processes import a snapshot of the installed libraries.
+#
+# The package manager replaces one file after the other. A guard that started meanwhile would import modules of
+# both versions, and fail. A directory for each version would not do: a guard that has waited for hours imports
+# the code for its job's output only afterwards, and would find its directory gone.
+use_snapshot() {
+    [ -d "$PREFIX/dist-packages/leader" ] || return 0
+    # Keep a snapshot that is in use. After an interrupted upgrade, it is the only complete version.
+    [ -z "$(find "$PREFIX/lib" -maxdepth 3 -name before-leader.pth)" ] || return 0
+    rm -rf "$SNAPSHOT"
+    # Hard links take no space. Without them, the upgrade must still be possible.
+    cp -al "$PREFIX/dist-packages" "$SNAPSHOT" || return 0
+    for file in "$PREFIX"/lib/python3.*/site-packages/leader.pth; do
+        # Python reads these files in the order of their names.
+        (umask 022 && sed "s,$PREFIX/dist-packages,$SNAPSHOT," "$file" >"${file%/*}/before-leader.pth")
+    done
+    wait_for_starting_guards
+}
+
+# Once the libraries are of one version again: let new processes import those.
+remove_snapshot() {
+    rm -f "$PREFIX"/lib/python3.*/site-packages/before-leader.pth
+    [ -d "$SNAPSHOT" ] || return 0
+    wait_for_starting_guards
+    rm -rf "$SNAPSHOT"
 }
 
 # After another version was unpacked: delete what the package manager does not know of.
@@ -69,4 +97,5 @@ remove_generated_files() {
         wait_for_starting_guards
     fi
     find "$PREFIX/dist-packages" -name __pycache__ -prune -exec rm -rf {} + 2>/dev/null || true
+    remove_snapshot
 }

@@ -39,6 +39,9 @@ cp -a "@root@/." "%{buildroot}"
 %pre
 @pre@
 
+%triggerprein -- leader < 0.8
+@downgrade@
+
 %post
 @post@
 
