@@ -2,7 +2,7 @@
 # User data for an auto scaling group: a machine leads only while it is in service, and drains before it leaves.
 # Run: aws ec2 create-launch-template --launch-template-data "{\"UserData\": \"$(base64 -w0 examples/aws/node.sh)\", …}"
 #
-# It is for Debian, Ubuntu and Amazon Linux 2023. README.md has the lifecycle hooks and the permissions.
+# It is for Debian, Ubuntu 24.04 and Amazon Linux 2023. README.md has the lifecycle hooks and the permissions.
 set -eu
 
 # Your values.
@@ -22,7 +22,8 @@ lease = "10s"
 
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export AWS_DEFAULT_REGION="$region"
-export AWS_EC2_METADATA_SERVICE_ENDPOINT="${AWS_EC2_METADATA_SERVICE_ENDPOINT:-http://169.254.169.254}"
+# Without the final slash, an aws before 2.28.3 finds no credentials.
+export AWS_EC2_METADATA_SERVICE_ENDPOINT="${AWS_EC2_METADATA_SERVICE_ENDPOINT:-http://169.254.169.254/}"
 in_service=/run/leader-in-service
 if command -v apt-get >/dev/null; then
     format=deb cron=cron
@@ -48,11 +49,20 @@ done
 rm -f "$in_service"
 
 # 2. Install the packages.
+
+# Automatic updates often hold one of apt's locks during the first boot. DPkg::Lock::Timeout waits only for dpkg's.
+apt_get() {
+    for _ in $(seq 60); do
+        output=$(LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive apt-get -y "$@" 2>&1) && status=0 || status=$?
+        printf '%s\n' "$output"
+        case $status,$output in
+        100,*'Could not get lock'*) sleep 5 ;;
+        *) break ;;
+        esac
+    done
+    return "$status"
+}
 if [ "$format" = deb ]; then
-    apt_get() {
-        # Automatic updates often hold the lock during the first boot.
-        DEBIAN_FRONTEND=noninteractive apt-get -y -o DPkg::Lock::Timeout=300 "$@"
-    }
     apt_get update
     apt_get install cron curl
     if ! command -v aws >/dev/null && ! apt_get install awscli; then

@@ -12,9 +12,22 @@ region=eu-west-1
 password_parameter=/leader/password
 cluster=prod
 
-export DEBIAN_FRONTEND=noninteractive AWS_DEFAULT_REGION="$region"
-apt-get update
-apt-get install -y awscli redis-server
+# Automatic updates often hold one of apt's locks during the first boot. DPkg::Lock::Timeout waits only for dpkg's.
+apt_get() {
+    for _ in $(seq 60); do
+        output=$(LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive apt-get -y "$@" 2>&1) && status=0 || status=$?
+        printf '%s\n' "$output"
+        case $status,$output in
+        100,*'Could not get lock'*) sleep 5 ;;
+        *) break ;;
+        esac
+    done
+    return "$status"
+}
+apt_get update
+apt_get install awscli redis-server
+
+export AWS_DEFAULT_REGION="$region"
 password=$(aws ssm get-parameter --name "$password_parameter" --with-decryption --query Parameter.Value --output text)
 # Unlike the password, its hash needs no quoting in redis.conf.
 hash=$(printf %s "$password" | sha256sum | cut -d ' ' -f 1)

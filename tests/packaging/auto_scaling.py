@@ -1,7 +1,7 @@
 """A machine of a mock auto scaling group, for the user data of examples/aws.
 
 The test plays the group: it sets the lifecycle states, and opens the hooks that the machine must complete.
-The metadata mock, the Redis servers and a second node run outside the machine, so they outlive its reboots.
+The mocks of AWS, the Redis servers and a second node run outside the machine, so they outlive its reboots.
 They share its network namespace, which has only loopback.
 """
 
@@ -10,23 +10,42 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 from leader.api.client import Client
 from leader.redis_client.error_replies import MINIMAL_ACL
+from tests.packaging.aws_api import CREDENTIALS
 from tests.packaging.machine import SHARED, Machine, machine
 from tests.support.certificates import Authority
 from tests.support.polling import until
 from tests.support.processes import running
-from tests.support.user_data import METADATA_PORT, node_user_data
+from tests.support.user_data import METADATA_PORT, node_user_data, redis_user_data
 
 METADATA_MOCK = Path(__file__).with_name("metadata.py")
-AWS_STUB = Path(__file__).with_name("aws_stub.sh")
+API_MOCK = Path(__file__).with_name("aws_api.py")
+API_PORT = 8443
+USE_METADATA_MOCK = f"AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:{METADATA_PORT}/"
+REAL_AWS = "/usr/libexec/aws"
+AWS_WRAPPER = f"""#!/bin/sh
+case $AWS_EC2_METADATA_SERVICE_ENDPOINT in
+http://127.0.0.1:*) exec {REAL_AWS} --endpoint-url http://127.0.0.1:{API_PORT} "$@" ;;
+esac
+echo "this call of aws would use another metadata service than the mock" >&2
+exit 1
+"""
+"""Debian 12's version ignores AWS_ENDPOINT_URL."""
+HIDE_AWS = f"""
+set -e
+mv /usr/bin/aws {REAL_AWS}
+rm -rf /usr/local/bin/aws /root/.aws /var/lib/dpkg/info/awscli.*
+touch /var/lib/dpkg/info/awscli.list
+dpkg --purge awscli
+"""
+"""The user data must install `aws`, and gets the wrapper. dpkg forgets the package, but keeps its files."""
 PASSWORD = "s3cret"
-"""The stub of `aws` prints it."""
 LAUNCH_HOOK, TERMINATION_HOOK = "leader-launch", "leader-terminate"
 USER_DATA_TIMEOUT_S = 300
 SHORTER_WAITS = {"sleep 5": "sleep 1", "--timeout 60s": "--timeout 1s"}
@@ -51,9 +70,15 @@ class GroupInstance:
         self._shared = booted.shared
         for name in ("bucket", "hooks", "metadata"):
             (self._shared / name).mkdir()
-        shutil.copy(AWS_STUB, self._shared / "aws")
-        booted.do("ip link set lo up; rm -f /etc/cron.d/* /usr/bin/aws /usr/local/bin/aws")
+        booted.do("ip link set lo up; rm -f /etc/cron.d/*")
+        assert booted.do("ip route") == "", "the machine must have no route out"
+        booted.do(HIDE_AWS)
+        booted.write(f"{SHARED}/aws", AWS_WRAPPER, 0o755)
+        (self._shared / "password").write_text(PASSWORD)
+        (self._shared / "requests.jsonl").touch()
+        self._start_mock(API_MOCK, API_PORT, self._shared)
         self.start_metadata_mock(METADATA_PORT, "metadata")
+        self.set_metadata("iam/security-credentials/node", json.dumps(CREDENTIALS))
         self.set_metadata("instance-id", "i-first")
 
     # The services around the machine.
@@ -67,7 +92,10 @@ class GroupInstance:
 
     def start_metadata_mock(self, port: int, directory: str) -> None:
         """Serve that directory of the shared one on a loopback port."""
-        self._start(sys.executable, METADATA_MOCK, str(port), self._shared / directory)
+        self._start_mock(METADATA_MOCK, port, self._shared / directory)
+
+    def _start_mock(self, program: Path, port: int, directory: Path) -> None:
+        self._start(sys.executable, program, str(port), directory)
         until(lambda: self.machine.succeeds(f"curl -s http://127.0.0.1:{port}/"), "the mock responds")
 
     def start_redis(self, port: int, *, tls: bool = False) -> None:
@@ -122,10 +150,24 @@ class GroupInstance:
             self.machine.write(f"/root/cron.d/{name}", text, 0o664)  # as with Ubuntu's default umask
         self.machine.do(f"tar -cz --mtime=@1 -f {SHARED}/bucket/crontabs.tar.gz -C /root/cron.d .")
 
-    def run_user_data(self, environment: str = "") -> None:
+    def run_user_data(self, environment: str = "", changes: Mapping[str, str] = SHORTER_WAITS) -> None:
         """Run a copy of node.sh, as cloud-init does at the first boot."""
-        self.machine.write("/root/user-data", node_user_data(self.redis_urls, SHORTER_WAITS), 0o700)
-        self.machine.do(f"HOME=/root {environment} /root/user-data", within_s=USER_DATA_TIMEOUT_S)
+        self._run_script(node_user_data(self.redis_urls, changes), environment)
+
+    def run_redis_user_data(self) -> None:
+        """Run a copy of redis.sh."""
+        # A test machine may lack user namespaces, which the Redis unit requires by default.
+        self.machine.write(
+            "/etc/systemd/system/redis-server.service.d/machine.conf", "[Service]\nPrivateUsers=no\n"
+        )
+        self._run_script(redis_user_data({"sleep 5": "sleep 1"}), USE_METADATA_MOCK)
+
+    def _run_script(self, script: str, environment: str) -> None:
+        self.machine.write("/root/user-data", script, 0o700)
+        command = f"env -u LC_ALL HOME=/root {environment} /root/user-data > /var/log/user-data.log 2>&1"
+        assert self.machine.run(command, within_s=USER_DATA_TIMEOUT_S).code == 0, self.machine.log(
+            "user-data"
+        )
 
     # What the machine does.
 
@@ -147,17 +189,15 @@ class GroupInstance:
         units = ("leader", "cron", "crond")
         return [unit for unit in units if self.machine.shown(unit, "ActiveState") != "inactive"]
 
-    def aws_calls(self, command: str) -> list[Sequence[str]]:
-        """Return the remaining arguments of each call of a command such as `sns publish`, oldest first."""
-        runtime = Path(f"/proc/{self.machine.first}/root/run/leader")
-        files = sorted([*self._shared.glob("aws-call.*"), *runtime.glob("aws-call.*")], key=lambda f: f.name)
-        calls = (file.read_text().split("\0")[:-1] for file in files)
-        return [call[2:] for call in calls if call[:2] == command.split()]
+    def aws_calls(self, action: str) -> list[dict[str, str]]:
+        """Return the parameters of each request for an API action such as `Publish`, oldest first."""
+        requests = map(json.loads, (self._shared / "requests.jsonl").read_text().splitlines())
+        return [request for request in requests if request["Action"] == action]
 
-    def wait_for_more_calls(self, command: str) -> None:
+    def wait_for_more_calls(self, action: str) -> None:
         """Wait for two further calls, so that the machine has acted on the answer to the first."""
-        count = len(self.aws_calls(command)) + 2
-        self.machine.wait_for("leader-lifecycle", lambda: len(self.aws_calls(command)) >= count, command)
+        count = len(self.aws_calls(action)) + 2
+        self.machine.wait_for("leader-lifecycle", lambda: len(self.aws_calls(action)) >= count, action)
 
 
 def _write_atomically(file: Path, text: str) -> None:

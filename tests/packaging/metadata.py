@@ -26,12 +26,14 @@ class Metadata(BaseHTTPRequestHandler):
         self._say(HTTPStatus.OK if is_good else HTTPStatus.BAD_REQUEST, TOKEN if is_good else "")
 
     def do_GET(self) -> None:
-        """Serve a metadata file if the request has a valid token."""
+        """Serve a file, or list a directory, if the request has a valid token."""
         file = self.directory / self.path.removeprefix(DATA_PATH)
         if self.headers["X-aws-ec2-metadata-token"] != TOKEN:
             self._say(HTTPStatus.UNAUTHORIZED)
-        elif not self.path.startswith(DATA_PATH) or not file.is_file():
+        elif not self.path.startswith(DATA_PATH) or not file.exists():
             self._say(HTTPStatus.NOT_FOUND)
+        elif file.is_dir():
+            self._say(HTTPStatus.OK, "\n".join(entry.name for entry in file.iterdir()))
         else:
             self._say(HTTPStatus.OK, file.read_text())
 

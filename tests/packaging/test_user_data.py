@@ -1,37 +1,51 @@
 """The AWS example under systemd: a machine leads only in service, drains before it leaves, and sends alerts.
 
-The `aws` command is a stub, and the metadata service is a mock on loopback.
+The `aws` command is Debian's, and the services of AWS are mocks on loopback.
 """
 
+import fcntl
 import json
 import re
+import shlex
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from leader.api.client import Client
 from leader.api.queries import fetch_document
-from tests.packaging.auto_scaling import LAUNCH_HOOK, TERMINATION_HOOK, GroupInstance, group_instance
+from leader.redis_client.error_replies import MINIMAL_ACL
+from tests.packaging.auto_scaling import (
+    LAUNCH_HOOK,
+    REAL_AWS,
+    TERMINATION_HOOK,
+    USE_METADATA_MOCK,
+    GroupInstance,
+    group_instance,
+)
+from tests.packaging.aws_api import REGION
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.pythons import REPOSITORY, build_link_rpm
 from tests.packaging.test_old_python import find_python39
 from tests.packaging.test_python_change import DEPENDENCIES
 from tests.support.polling import until
-from tests.support.user_data import METADATA_PORT, redis_user_data
+from tests.support.user_data import EXAMPLE, METADATA_PORT, require_loopback
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.needs("root", "ip", "curl", "redis-server", "nsenter", "systemctl", "dpkg-deb"),
+    pytest.mark.needs(
+        "root", "ip", "curl", "redis-server", "nsenter", "systemctl", "dpkg-deb", "/usr/bin/aws"
+    ),
     pytest.mark.timeout(600),
 ]
 STOPPED = 75
 NOTICE = json.dumps({"action": "terminate", "time": "2027-01-01T00:00:00Z"})
 YEARLY = "0 0 1 1 * root leader once {} -- true\n"
-DESCRIBE = "autoscaling describe-auto-scaling-instances"
-COMPLETE = "autoscaling complete-lifecycle-action"
-TOPIC = "arn:aws:sns:eu-west-1:111122223333:my-alerts"
+DESCRIBE, COMPLETE = "DescribeAutoScalingInstances", "CompleteLifecycleAction"
+APT_LOCKS = ("/var/lib/apt/lists/lock", "/var/lib/dpkg/lock-frontend", "/var/cache/apt/archives/lock")
 LOOPBACK_NOTE = (
     "/etc/leader/leader.toml: quorum.instances: "
     "are all on this machine, so no other machine can share this quorum"
@@ -42,7 +56,7 @@ set -e
 mkdir -p /srv/apt/awscli/DEBIAN /srv/apt/awscli/usr/bin
 cd /srv/apt
 cp {SHARED}/aws awscli/usr/bin
-printf 'Package: awscli\nVersion: 2\nArchitecture: all\nMaintainer: nobody\nDescription: a stub\n' > Packages
+printf 'Package: awscli\nVersion: 2\nArchitecture: all\nMaintainer: nobody\nDescription: wrapper\n' > Packages
 cp Packages awscli/DEBIAN/control
 dpkg-deb --build awscli
 printf 'Filename: awscli.deb\nSize: %s\nSHA256: %.64s\n' \
@@ -52,8 +66,6 @@ echo 'deb [trusted=yes] file:/srv/apt ./' > /etc/apt/sources.list
 SNAP = f"""#!/bin/sh
 [ "$*" = "install aws-cli --classic" ] && install -D {SHARED}/aws /snap/aws-cli/current/bin/aws
 """
-REDIS_WITHOUT_USER_NAMESPACE = "[Service]\nPrivateUsers=no\n"
-"""A test machine may lack user namespaces, which the Redis unit requires by default."""
 DNF_CONFIGURATION = f"[test]\nname=test\nbaseurl=file://{REPOSITORY}\ngpgcheck=0\n"
 AS_AMAZON_LINUX = f"""
 set -e
@@ -63,9 +75,9 @@ rm /usr/bin/apt-get
 mv /lib/systemd/system/cron.service /lib/systemd/system/crond.service
 rm /etc/init.d/cron
 mv /usr/bin/python3.11 /usr/bin/platform-python
-sed -i --follow-symlinks '1s,.*,#!/usr/bin/platform-python,' /usr/bin/dnf
+sed -i --follow-symlinks '1s,.*,#!/usr/bin/platform-python,' /usr/bin/dnf {REAL_AWS}
 """
-"""Debian's cron stands in for cronie. dnf keeps its Python, under a name that the package does not use."""
+"""Debian's cron stands in for cronie. dnf and aws keep their Python, under a name that leader ignores."""
 
 
 @pytest.fixture
@@ -126,10 +138,10 @@ def setup_findings(node: Machine) -> list[str]:
 def assert_test_alert_is_published(instance: GroupInstance) -> None:
     """Assert that the agent, from its sandbox, publishes to the topic."""
     instance.machine.do("leader config test-alert")
-    (arguments,) = instance.aws_calls("sns publish")
+    (request,) = instance.aws_calls("Publish")
     summary = "prod: test alert from i-first: no action is needed"
-    assert arguments[:5] == ["--topic-arn", TOPIC, "--subject", summary, "--message"]
-    assert re.fullmatch(rf"{summary}\n\n.+", arguments[5], re.DOTALL)
+    assert request["Subject"] == summary
+    assert re.fullmatch(rf"{summary}\n\n.+", request["Message"], re.DOTALL)
 
 
 def test_debian_node_with_three_servers_leads_after_launch_and_drains_before_termination(
@@ -137,9 +149,8 @@ def test_debian_node_with_three_servers_leads_after_launch_and_drains_before_ter
 ) -> None:
     """One of the servers is set up by redis.sh."""
     node = debian.machine
-    node.write("/etc/systemd/system/redis-server.service.d/machine.conf", REDIS_WITHOUT_USER_NAMESPACE)
-    node.write("/root/redis-user-data", redis_user_data({}), 0o700)
-    node.do("/root/redis-user-data && dpkg --purge awscli", within_s=200)
+    debian.run_redis_user_data()
+    node.do("dpkg --purge awscli")
     debian.redis_urls.append("redis://127.0.0.1:6379")
     debian.start_redis(7002)
 
@@ -168,10 +179,7 @@ def test_debian_node_with_three_servers_leads_after_launch_and_drains_before_ter
     debian.wait_for_more_calls(COMPLETE)
     debian.move("Terminated", "Terminating:Wait", TERMINATION_HOOK)
     debian.wait_until_completed(TERMINATION_HOOK)
-    assert " ".join(debian.aws_calls(COMPLETE)[-1]) == (
-        f"--auto-scaling-group-name my-group --lifecycle-hook-name {TERMINATION_HOOK} "
-        "--instance-id i-first --lifecycle-action-result CONTINUE"
-    )
+    assert {request["LifecycleActionResult"] for request in debian.aws_calls(COMPLETE)} == {"CONTINUE"}
     node.run("systemctl poweroff")
     until(lambda: node_names(peer) == {"i-peer"}, "the terminated node is no longer listed")
 
@@ -220,19 +228,75 @@ def test_node_without_awscli_package_uses_the_snap_and_shortens_long_subjects(
 
     summary = "prod: " + "ä" * 120
     instance.machine.do(f"LEADER_SUMMARY='{summary}' LEADER_TEXT='a\nb' /usr/local/sbin/leader-alert")
-    *_, subject, _, message = instance.aws_calls("sns publish")[-1]
-    assert (subject, message) == ("prod: ".ljust(99, "?"), f"{summary}\n\na\nb")
+    request = instance.aws_calls("Publish")[-1]
+    assert (request["Subject"], request["Message"]) == ("prod: ".ljust(99, "?"), f"{summary}\n\na\nb")
 
 
 def test_helpers_use_the_metadata_endpoint_of_the_user_data_environment(debian: GroupInstance) -> None:
-    """The mock at the copy's default endpoint has no values here."""
+    """The mock at the copy's default endpoint has neither credentials nor a lifecycle state here."""
     node = debian.machine
     debian.move("InService")
     (node.shared / "metadata").rename(node.shared / "other")
+    debian.set_metadata("instance-id", "i-first")
     debian.start_metadata_mock(METADATA_PORT + 1, "other")
     debian.run_user_data(f"AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:{METADATA_PORT + 1}/")
     debian.wait_until_leader()
     assert node.do("env -i /usr/local/sbin/leader-metadata instance-id") == "i-first"
+
+
+def test_aws_finds_no_credentials_without_the_final_slash(debian: GroupInstance) -> None:
+    """So the other tests would notice its loss."""
+    with pytest.raises(AssertionError, match=f"{METADATA_PORT}latest"):
+        debian.run_user_data(changes={f"{METADATA_PORT}/": str(METADATA_PORT)})
+
+
+def test_redis_refuses_a_password_that_was_not_decrypted(debian: GroupInstance) -> None:
+    """So the other tests would notice the loss of that option."""
+    debian.move("InService")
+    debian.run_user_data(changes={" --with-decryption": ""})
+    debian.machine.wait_for_log("leader", "refuses the password of user agent")
+
+
+@pytest.mark.parametrize("run", [GroupInstance.run_user_data, GroupInstance.run_redis_user_data])
+def test_user_data_waits_for_each_lock_of_apt(debian: GroupInstance, run) -> None:
+    """Automatic updates hold them. Each is released only after the user data has met it."""
+    node = debian.machine
+    with ThreadPoolExecutor() as pool, ExitStack() as stack:
+        locks = {
+            path: stack.enter_context(Path(f"/proc/{node.first}/root{path}").open("w")) for path in APT_LOCKS
+        }
+        for lock in locks.values():
+            fcntl.lockf(lock, fcntl.LOCK_EX)
+        user_data = pool.submit(run, debian)
+        for path, lock in locks.items():
+            node.wait_for_log("user-data", f"Could not get lock {path}")
+            lock.close()
+        user_data.result()
+
+
+def test_redis_user_data_grants_the_minimal_acl_for_any_password(debian: GroupInstance) -> None:
+    """The configuration has only the password's hash."""
+    node, password = debian.machine, "#>two words q\"x'y $HOME%s käse\\"
+    (node.shared / "password").write_text(password)
+    debian.run_redis_user_data()
+    assert node.do(f"redis-cli --user agent --pass {shlex.quote(password)} ping") == "PONG"
+    configuration = node.do("cat /etc/redis/redis.conf")
+    assert "käse" not in configuration
+    assert configuration.endswith(f" {MINIMAL_ACL.format(cluster='prod')}")
+
+
+def test_aws_accepts_the_readme_commands_except_as_the_readme_says(instance: GroupInstance) -> None:
+    """ElastiCache's access string is the minimal ACL, without a password."""
+    readme = (EXAMPLE / "README.md").read_text()
+    script = require_loopback("".join(re.findall(r"```sh\n(.*?)```", readme, re.DOTALL)))
+    variables = f"PATH={SHARED} {USE_METADATA_MOCK} AWS_DEFAULT_REGION={REGION} PASSWORD=sixteen-or-longer"
+    errors = instance.machine.run(f"export {variables}\n{script}").stderr
+    assert re.findall(r'Unknown parameter in \w+: "(\w+)"', errors) == re.findall(
+        r"`aws` rejects `(\w+)`", readme
+    )
+    assert len(instance.aws_calls("PutLifecycleHook")) == 2
+    (user,) = instance.aws_calls("CreateUser")
+    assert user["AccessString"] == MINIMAL_ACL.format(cluster="prod").replace("resetkeys", "on")
 
 
 def test_warm_pool_machine_runs_agent_and_cron_only_while_in_service(debian: GroupInstance) -> None:

@@ -20,6 +20,7 @@ SYSTEM_PROGRAMS = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin:{POSTGRES}"
 """Where to look for daemons: an ordinary user's PATH leaves them out."""
 
 DEBIAN_PACKAGES = {
+    "/usr/bin/aws": "awscli",
     "ansible-playbook": "ansible-core",
     "arping": "iputils-arping",
     "busybox": "busybox-static",

@@ -17,7 +17,7 @@ METADATA_PORT = 8169
 
 LOOPBACK = {"127.0.0.1", "localhost"}
 URL_HOST = re.compile(r"\b(?!s3:)[a-z][a-z0-9]*://(?:[^/\s\"']*@)?(\[[^]]*]|[^/:\s\"'}]*)")
-"""An s3:// URL names a bucket, which only the stub of `aws` sees."""
+"""An s3:// URL names a bucket, which `aws` requests from the mock."""
 IPV4_ADDRESS = re.compile(r"\b\d+(?:\.\d+){3}\b")
 
 
