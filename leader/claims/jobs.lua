@@ -23,7 +23,8 @@
 --
 -- Returns {format, process, answers}, all strings: an answer is {verdict, run, ...} with the runs after the call,
 --       each {job, the RUN fields}, where age_ms replaces at_ms. Published runs have the same format.
--- Errors: "LEADERKEY wrongtype|unreadable <key>" before anything was written, "LEADERCOMMAND <command> <error>".
+-- Errors: "LEADERKEY wrongtype|unreadable <key>" and "LEADERINFO run_id" before anything was written,
+--       "LEADERCOMMAND <command> <error>".
 
 local RUN = {'nonce', 'state', 'node', 'election', 'term', 'tick_ms', 'at_ms', 'duration_ms', 'code'}
 local NONCE, STATE, ELECTION, AT, DURATION, CODE = 1, 2, 4, 7, 8, 9

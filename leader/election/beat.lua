@@ -30,6 +30,7 @@
 --       process      run_id:master_replid
 --       answers      {{verdict, the FIELDS in order}, ...}, one per call, with the record after that call
 -- Errors: "LEADERKEY wrongtype|unreadable|newer <key>", before any record was written;
+--       "LEADERINFO <field>", if INFO lacks that field, before anything was read;
 --       "LEADERCOMMAND <command> <Redis' own error>", before any record was written unless it is about HSET.
 
 local FIELDS = {'format', 'process', 'sequence', 'nonce', 'state', 'term', 'holder', 'lease_ms', 'successor'}
@@ -44,10 +45,10 @@ end
 
 local function eligibility(server, replication, memory)
   -- Valkey says server_mode, Redis redis_mode.
-  local mode = field(server, 'redis_mode') or field(server, 'server_mode') or 'unknown'
+  local mode = field(server, 'server_mode') or required_field(server, 'redis_mode')
   if mode == 'cluster' or mode == 'sentinel' then return mode end
   if mode ~= 'standalone' then return 'mode:' .. mode end
-  if field(replication, 'role') ~= 'master' then return 'replica' end
+  if required_field(replication, 'role') ~= 'master' then return 'replica' end
   local policy = field(memory, 'maxmemory_policy') or ''
   local limit = tonumber(field(memory, 'maxmemory') or '0')
   if limit > 0 and string.find(policy, '^allkeys%-') then return 'evicts:' .. policy end

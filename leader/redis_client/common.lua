@@ -23,8 +23,16 @@ local function field(info, name)
   return before and string.match(info, '^[^\r\n]*', before + 1)
 end
 
+-- Hosted services leave out fields of INFO, or fill them with zeros.
+local function required_field(info, name)
+  local value = field(info, name)
+  if not (value and string.find(value, '[^0]')) then error('LEADERINFO ' .. name, 0) end
+  return value
+end
+
+-- Without a run id, a restart with older data would go unnoticed (rule R1), and so would a second address (R7).
 local function process_of(server, replication)
-  return (field(server, 'run_id') or '') .. ':' .. (field(replication, 'master_replid') or '')
+  return required_field(server, 'run_id') .. ':' .. (field(replication, 'master_replid') or '')
 end
 
 -- Check that this server still has the data written under that process identity. A master changes its replication id when

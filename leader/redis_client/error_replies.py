@@ -34,6 +34,7 @@ class RedisProblemKind(StrEnum):
     TOO_FEW_REPLICAS = "too-few-replicas"
     CLUSTER = "cluster"
     SENTINEL = "sentinel"
+    INCOMPLETE_INFO = "incomplete-info"
     EVICTS = "evicts"
     SCRIPT_FORGOTTEN = "script-forgotten"
     SCRIPT_WRITES = "script-writes"
@@ -80,8 +81,22 @@ _A_REPLICA = (
     "Redis server {name} is a replica, so it cannot vote; unless a failover is in progress, "
     "list an independent primary instead"
 )
+_A_SENTINEL = (
+    "Redis server {name} is a Sentinel, which stores no data, so it cannot vote; list a plain server instead"
+)
+_OTHER_PROVIDER = "; list a plain Redis or Valkey server, or one of another provider"
+
+SENTINEL_ERROR = "LEADERSENTINEL"
+"""The client raises this itself. A Sentinel runs no scripts, and would only report an unknown command."""
 
 ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
+    RedisErrorMessageRule(RedisProblemKind.SENTINEL, SENTINEL_ERROR, _A_SENTINEL),
+    RedisErrorMessageRule(
+        RedisProblemKind.INCOMPLETE_INFO,
+        r"LEADERINFO (?P<field>\w+)",
+        "Redis server {name} reports no {field} in INFO, which each vote must check, so it cannot vote"
+        + _OTHER_PROVIDER,
+    ),
     RedisErrorMessageRule(
         RedisProblemKind.KEY,
         r"LEADERKEY wrongtype (?P<key>[\w.:-]+)",
@@ -208,7 +223,7 @@ ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
     ),
     RedisErrorMessageRule(
         RedisProblemKind.CLUSTER,
-        r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot)",
+        r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot|in cluster mode)",
         _A_CLUSTER,
     ),
     RedisErrorMessageRule(
@@ -227,6 +242,12 @@ ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
         RedisProblemKind.TOO_MANY_CLIENTS,
         r"max number of clients",
         "Redis server {name} has reached its client limit; raise maxclients there, or close idle clients",
+    ),
+    RedisErrorMessageRule(
+        RedisProblemKind.UNKNOWN_COMMAND,
+        r"LEADERCOMMAND (?P<command>\w+) .*(?i:unknown|unsupported|not (?:allowed|available|supported))",
+        "Redis server {name} does not let scripts call {COMMAND}, which each vote needs, so it cannot vote"
+        + _OTHER_PROVIDER,
     ),
     RedisErrorMessageRule(
         RedisProblemKind.UNKNOWN_COMMAND,
@@ -253,13 +274,7 @@ UNEXPECTED = "Redis server {name} answered with an unexpected error ({text}); se
 ELIGIBILITIES = {
     "replica": (RedisProblemKind.REPLICA, _A_REPLICA),
     "cluster": (RedisProblemKind.CLUSTER, _A_CLUSTER),
-    "sentinel": (
-        RedisProblemKind.SENTINEL,
-        (
-            "Redis server {name} is a Sentinel, which stores no data, so it cannot vote; "
-            "list a plain server instead"
-        ),
-    ),
+    "sentinel": (RedisProblemKind.SENTINEL, _A_SENTINEL),
     "evicts": (
         RedisProblemKind.EVICTS,
         (

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from http.client import HTTPConnection, IncompleteRead
-from http.server import HTTPServer
+from socketserver import TCPServer
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -64,13 +64,13 @@ def fetch(
 
 
 @contextmanager
-def serving(server: HTTPServer) -> Iterator[int]:
-    """Run a web server in a thread, and yield its port."""
+def serving(server: TCPServer) -> Iterator[int]:
+    """Run a server in a thread, and yield its port."""
     with server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
         try:
-            yield server.server_port
+            yield server.server_address[1]
         finally:
             server.shutdown()
             thread.join()

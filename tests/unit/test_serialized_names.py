@@ -101,7 +101,7 @@ VALUES = {
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "
-    "sentinel evicts script-forgotten script-writes key too-many-clients "
+    "sentinel incomplete-info evicts script-forgotten script-writes key too-many-clients "
     "unknown-command database unexpected protocol certificate plain-port tls "
     "unusable-file refused unreachable name-not-found resolver-hung no-socket "
     "socket-forbidden connection-lost timeout",

@@ -31,6 +31,8 @@ RECORDED_ERRORS = [
 ]
 
 HANDWRITTEN_ERRORS = {
+    RedisProblemKind.SENTINEL: "LEADERSENTINEL",
+    RedisProblemKind.INCOMPLETE_INFO: "ERR LEADERINFO run_id",
     RedisProblemKind.LOADING: "LOADING Redis is loading the dataset in memory",
     RedisProblemKind.CLUSTER: "MOVED 3999 127.0.0.1:6381",
     RedisProblemKind.DATABASE: "ERR DB index is out of range",
