@@ -377,6 +377,7 @@ async def check_cluster(
         quorum_voters(config.quorum),
         is_misspelt,
         has_redis_service=runs_servers(config) and has_systemd_units(),
+        cluster=config.cluster,
     )
     others = [node for node in cluster_facts.latest() if node != config.node.name]
     checked = [

@@ -18,6 +18,7 @@ from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.probe import RedisProbeResult
 from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.moved_server import may_have_moved, moved_server_remedy
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.reload_policy import restore_command
 from leader.problems.safeguard_rules import MAX_SAFE_LEASE_MS
@@ -84,6 +85,7 @@ class QuorumProbeResults:
     """Whether an unresolvable host name, already reported, explains why other nodes list other servers."""
     has_redis_service: bool = False
     """Whether the servers are run by the package's leader-redis.service."""
+    cluster: str = ""
 
     @property
     def votes(self) -> list[str]:
@@ -184,17 +186,26 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
         if stored.fingerprint != own.fingerprint
         else f"the generation is {stored.generation} there and {own.generation} here"
     )
+    if may_have_moved(quorum.voters, own, stored):
+        remedy = f"{moved_server_remedy(quorum.cluster)}; otherwise correct this node's list"
+    elif stored.generation > own.generation:
+        remedy = (
+            f"this node's file is outdated: run {restore_command(own, stored)} here, and update any tool "
+            "that writes the file"
+        )
+    else:
+        remedy = (
+            f"restore the [quorum] that the servers store (generation {stored.generation}, lease "
+            f"{format_duration(stored.lease_ms)}) and reload; "
+            "change it with `leader quorum --set` or `--lease`"
+        )
     yield DoctorFinding(
         FindingSeverity.CRITICAL,
         "instance-other-configuration",
         f"Redis server {probe.name} stores a different configuration from this node's, "
         f"written by node {probe.configured_by}: {summary}",
         "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
-        f"this node's file is outdated: run {restore_command(own, stored)} here, and update any tool "
-        "that writes the file"
-        if stored.generation > own.generation
-        else f"restore the [quorum] that the servers store (generation {stored.generation}, lease "
-        f"{format_duration(stored.lease_ms)}) and reload; change it with `leader quorum --set` or `--lease`",
+        remedy,
     )
 
 

@@ -330,9 +330,10 @@ class ElectionDriver:
                     unknown=unknown,
                 )
             case LeaseClaimsBlocked(bar, instance):
+                cluster = self.electors[election].settings.cluster
                 self._event_bus.publish(
                     "barred",
-                    f"this node cannot become leader: {describe_conflict(effect)}",
+                    f"this node cannot become leader: {describe_conflict(effect, cluster)}",
                     level=logging.WARNING,
                     election=election,
                     why=str(bar),

@@ -30,6 +30,7 @@ def make_electors(
     return {
         name: Elector(
             ElectorSettings(
+                cluster=config.cluster,
                 election=name,
                 node=config.node.name,
                 incarnation=incarnation,

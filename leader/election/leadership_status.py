@@ -11,6 +11,7 @@ from leader.base.snapshot import (
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
+from leader.election.rules.moved_server import MOVED_SERVER, moved_server_remedy
 
 
 def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
@@ -33,9 +34,14 @@ def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
     )
 
 
-def describe_conflict(barred: LeaseClaimsBlocked) -> str:
+def describe_conflict(barred: LeaseClaimsBlocked, cluster: str) -> str:
     """Describe the configuration conflict that keeps this node from becoming leader, and its fix."""
     match barred.reason:
+        case LeaseClaimBlockReason.OTHER_CONFIGURATION if barred.may_have_moved:
+            return (
+                f"Redis server {barred.instance} has a different server list, written by node {barred.node}: "
+                f"{moved_server_remedy(cluster)}; otherwise correct this node's list"
+            )
         case LeaseClaimBlockReason.OTHER_CONFIGURATION:
             return (
                 f"Redis server {barred.instance} has a different server list, lease or generation, "
@@ -49,9 +55,9 @@ def describe_conflict(barred: LeaseClaimsBlocked) -> str:
 
 
 def claim_rejection(electors: Iterable[Elector], now: Instant) -> str:
-    """Return the `LeaseClaimBlockReason` that keeps this node from claiming in any election, or ""."""
+    """Return why this node may not claim: a `LeaseClaimBlockReason`, `MOVED_SERVER`, or "" if it may."""
     blocks = (elector.election_state.claim_block(now) for elector in electors)
-    return next((block.reason for block in blocks if block), "")
+    return next((MOVED_SERVER if block.may_have_moved else block.reason for block in blocks if block), "")
 
 
 def sees_majority(elector: Elector, now: Instant) -> bool:

@@ -34,6 +34,12 @@ def last_server_host(state: ClusterState, election: str) -> str:
     return able[0] if len(able) == 1 and state.conditions_of(able[0]).hosts_server else ""
 
 
+def are_all_candidates_rejected(state: ClusterState, election: str) -> bool:
+    """Return whether an election has live candidates, and the Redis servers reject each of them."""
+    live = _live_candidates(state, election)
+    return bool(live) and all(state.conditions_of(node.name).rejection for node in live)
+
+
 def _live_candidates(state: ClusterState, election: str) -> list[NodeView]:
     return [node for node in state.view.nodes if node.name in state.alive and node.priority.get(election)]
 

@@ -7,9 +7,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from leader.config.model import Config
-from leader.election.configuration import compatibility_key
+from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, RawNodeRegistryEntry
+from leader.election.rules.moved_server import may_have_moved, moved_server_remedy
 from leader.election.rules.reload_policy import ActiveQuorumConfig, reload_refusal
 from leader.errors import Refused
 from leader.membership import entry as node_entry
@@ -31,6 +32,16 @@ UNREACHABLE_ERRORS = {
 
 DNS_ERRORS = {RedisProblemKind.NAME_NOT_FOUND, RedisProblemKind.RESOLVER_HUNG}
 """The errors for a host name that does not resolve."""
+
+UNSUITABLE_SERVER_ERRORS = {
+    RedisProblemKind.REPLICA,
+    RedisProblemKind.CLUSTER,
+    RedisProblemKind.SENTINEL,
+    RedisProblemKind.INCOMPLETE_INFO,
+    RedisProblemKind.EVICTS,
+    RedisProblemKind.UNKNOWN_COMMAND,
+}
+"""The errors of a server that cannot vote with any join token."""
 
 _TLS_FILE_ADVICE = (
     "{advice}; setup has no option for TLS files, so if you need one, begin with `leader config init`"
@@ -144,6 +155,8 @@ def check_cluster(config: Config) -> None:
     problems = [result for result in found if isinstance(result, RedisProblem)]
     rejections = [problem for problem in problems if problem.kind not in UNREACHABLE_ERRORS]
     if rejections and not replies:
+        if rejections[0].kind in UNSUITABLE_SERVER_ERRORS:
+            raise Refused(rejections[0].message)
         raise Refused(
             f"this join token is outdated or from another cluster; the servers reject it: {rejections[0]}"
         )
@@ -199,7 +212,10 @@ def _check_stored_configuration(config: Config, reply: HeartbeatReply) -> None:
             f"{alternative}"
         )
     if stored and stored != own and not stored.is_adjacent_to(own):
+        remedy = f"use the join token from `leader setup --token` on that node; {alternative}"
+        if may_have_moved(quorum_voters(config.quorum), own, stored):
+            remedy = f"{moved_server_remedy(config.cluster)}; otherwise {remedy}"
         raise Refused(
             f"node {reply.configured_by} has led cluster {config.cluster} there with other servers or "
-            f"another lease: use the join token from `leader setup --token` on that node; {alternative}"
+            f"another lease: {remedy}"
         )

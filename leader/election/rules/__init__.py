@@ -60,6 +60,7 @@ Read `elector.py` first, and the other files in this order:
     coordinator.py        a node's elections together with its hooks and drains
     drains.py             the two phases of a drain
     reload_policy.py      the quorum changes that a reload accepts
+    moved_server.py       the advice when a cluster's only server has a new address
     successors.py         ranking, backoff and preemption, on which safety does not depend
     handover_policy.py    the interface through which another feature ranks a node or proposes a hand-over
 

@@ -25,6 +25,7 @@ from leader.election.rules.events import (
     LeaseReplyReceived,
 )
 from leader.election.rules.instance_tracker import QuorumConfigComparison, ServerLeaseTracker
+from leader.election.rules.moved_server import may_have_moved
 from leader.election.rules.quorum import JointQuorum, lower_median, majority
 from leader.election.rules.successors import is_live, max_rank, rank_wait_ns, ranked_before
 
@@ -216,7 +217,10 @@ class ElectionStateTracker:
         if not self.accepts_configuration(now):
             refusing = self.trackers[self._refusing[0]]
             return LeaseClaimsBlocked(
-                LeaseClaimBlockReason.OTHER_CONFIGURATION, refusing.name, refusing.configured_by
+                LeaseClaimBlockReason.OTHER_CONFIGURATION,
+                refusing.name,
+                refusing.configured_by,
+                may_have_moved(self.quorum, self.configuration, refusing.stored_configuration),
             )
         ambiguous = self.ambiguous_instances(now)
         return LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, ambiguous[0]) if ambiguous else None

@@ -81,6 +81,7 @@ class ElectorSettings:
     preempt_delay_ms: int = 30_000
     heartbeat_offset_ns: int = 0
     reserve_ms: int = 0
+    cluster: str = ""
 
 
 class Elector:

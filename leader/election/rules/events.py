@@ -320,6 +320,7 @@ class LeaseClaimsBlocked:
     reason: LeaseClaimBlockReason
     instance: str
     node: str = ""
+    may_have_moved: bool = False
 
 
 @immutable

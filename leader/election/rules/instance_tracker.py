@@ -80,6 +80,7 @@ class ServerLeaseTracker:
     wall_ms: int = 0
     configuration_match: QuorumConfigComparison = QuorumConfigComparison.NONE
     """How the stored configuration relates to ours (rule R10)."""
+    stored_configuration: QuorumCompatibilityKey | None = None
     configured_by: str = ""
     unresponsive: bool = True
     """Whether the latest request to this instance got no reply."""
@@ -193,6 +194,7 @@ class ServerLeaseTracker:
         Incompatible settings can bar this node from leading (rule R10 in DESIGN.md). Also track the longest
         lease duration that the server has reported.
         """
+        self.stored_configuration = configuration
         self.configuration_match = (
             QuorumConfigComparison.NONE
             if configuration is None
