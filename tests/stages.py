@@ -117,7 +117,8 @@ PROCESS = [
     "integration/test_library_once.py",
     "integration/test_run_deadline.py",
     "integration/test_service*.py",
-    # TLS.
+    # TLS and hosted servers.
+    "integration/test_hosted_servers.py",
     "integration/test_instances_tls.py",
     "integration/test_tls.py",
     # Exit codes, schemas and documented commands.

@@ -1,8 +1,9 @@
 """Parsing and comparison of Redis server URLs.
 
 The forms are `redis://[user[:password]@]host[:port][/db]`, the same with `rediss://`, and
-`unix://[user[:password]@]/path[?db=n]`. Names are not resolved here: two names for one server are detected
-later by its process identity (rule R7).
+`unix://[user[:password]@]/path[?db=n]`. A `rediss://` URL may end in `?ssl_cert_reqs=none`.
+
+Names are not resolved here: two names for one server are detected later by its process identity (rule R7).
 """
 
 import re
@@ -17,12 +18,16 @@ from leader.base.immutable import immutable
 SCHEMES = ("redis", "rediss", "unix")
 DEFAULT_PORT = 6379
 MAX_DB = 2**31 - 1
+UNVERIFIED_TLS_OPTION = "ssl_cert_reqs=none"
+"""Accepts any certificate from that server. The spelling is redis-py's."""
 
 _ESCAPES = "within a password write %40 for @, %2F for /"
 _PLACEHOLDER = r"\$\w+|\$\{\w+\}|\{\{ ?[\w.]+ ?\}\}|<[\w -]+>|%\w+%"
 """An unexpanded template placeholder in place of a host."""
 _SAFE_LOCATION = re.compile(
-    rf"([\w.-]*|\[[\da-fA-F:.]*\]|{_PLACEHOLDER})(:\d*)?(/[\w./-]*)?(\?db=\d*)?", re.ASCII
+    rf"([\w.-]*|\[[\da-fA-F:.]*\]|{_PLACEHOLDER})(:\d*)?(/[\w./-]*)?"
+    rf"([?&](db=\d*|{UNVERIFIED_TLS_OPTION}))*",
+    re.ASCII,
 )
 """A host with port and database, or a path. Anything else may be part of a password."""
 _MULTIPLE_URLS = re.compile(rf",\s*({'|'.join(SCHEMES)})://", re.IGNORECASE)
@@ -46,6 +51,7 @@ class RedisAddress:
     path: str
     username: str
     password: str = field(repr=False)
+    verifies_certificate: bool = True
 
     @property
     def name(self) -> str:
@@ -77,7 +83,7 @@ def parse_address(url: str) -> RedisAddress:
     url = url.strip()
     if _MULTIPLE_URLS.search(url) or ("," in url and "@" not in url):
         raise ValueError("must be one URL without a comma (LEADER_QUORUM separates URLs with spaces)")
-    parts = _split(url)
+    parts, verifies_certificate = _take_tls_option(_split(url))
     path = unquote(parts.path)
     if parts.scheme == "unix":
         if parts.hostname or not path.startswith("/"):
@@ -88,7 +94,13 @@ def parse_address(url: str) -> RedisAddress:
     host = parts.hostname or ""
     _check_host(host)
     return RedisAddress(
-        parts.scheme, host, _port(parts), _database(parts, path.strip("/")), "", *_credentials(parts)
+        parts.scheme,
+        host,
+        _port(parts),
+        _database(parts, path.strip("/")),
+        "",
+        *_credentials(parts),
+        verifies_certificate,
     )
 
 
@@ -145,6 +157,19 @@ def _split(url: str) -> SplitResult:
     return parts
 
 
+def _take_tls_option(parts: SplitResult) -> tuple[SplitResult, bool]:
+    """Return the URL without `ssl_cert_reqs`, and whether the server's certificate must be verified."""
+    options = parts.query.split("&")
+    given = {option for option in options if option.startswith("ssl_cert_reqs")}
+    if given - {UNVERIFIED_TLS_OPTION}:
+        raise ValueError(
+            f"must have either {UNVERIFIED_TLS_OPTION}, or no ssl_cert_reqs to verify the server"
+        )
+    if given and parts.scheme != "rediss":
+        raise ValueError("must begin with rediss:// if it has ssl_cert_reqs, which is an option for TLS")
+    return parts._replace(query="&".join(option for option in options if option not in given)), not given
+
+
 def _check_host(host: str) -> None:
     """Raise ValueError if a resolver would reject or misinterpret the host."""
     if re.fullmatch(_PLACEHOLDER, host, re.ASCII):
@@ -192,7 +217,10 @@ def _database(parts: SplitResult, from_path: str) -> int:
     query = parse_qsl(parts.query, keep_blank_values=True)
     unknown = [key for key, _ in query if key != "db"]
     if unknown or len(query) > 1 or (query and from_path):
-        raise ValueError("must have no options but one db (passwords belong in quorum.password_file)")
+        raise ValueError(
+            f"must have no options but one db and {UNVERIFIED_TLS_OPTION} "
+            "(passwords belong in quorum.password_file)"
+        )
     text = query[0][1] if query else from_path or "0"
     if not (text.isascii() and text.isdigit()) or int(text) > MAX_DB:
         raise ValueError("must end in a database number, as in redis://10.0.0.11:6379/0")

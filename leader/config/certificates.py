@@ -29,11 +29,13 @@ class TlsFileError(Exception):
         self.rule = rule
 
 
-def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str = "") -> ssl.SSLContext:
+def client_context(
+    ca_file: str, cert_file: str, key_file: str, pinned_file: str = "", *, verify: bool = True
+) -> ssl.SSLContext:
     """Build a TLS client context that verifies certificates and host names. Empty paths are ignored.
 
     `ca_file` replaces the system's trust store. With `pinned_file`, only that certificate is accepted,
-    regardless of its names and dates.
+    regardless of its names and dates. Without `verify`, any certificate is accepted.
 
     Raises:
         TlsFileError: a file is unreadable or invalid.
@@ -50,6 +52,9 @@ def client_context(ca_file: str, cert_file: str, key_file: str, pinned_file: str
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if pinned_file:
         _pin(context, pinned_file)
+    if not verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     if cert_file:
         _load_pair(context, cert_file, key_file)
     return context

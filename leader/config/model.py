@@ -10,6 +10,7 @@ from hashlib import sha256
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
+from leader.config.address import UNVERIFIED_TLS_OPTION
 
 
 @immutable
@@ -43,6 +44,7 @@ class RedisServerConfig:
     password: str = field(repr=False)
     canonical: tuple[str, int, int]
     has_own_password: bool = False
+    verifies_certificate: bool = True
 
     @property
     def canonical_name(self) -> str:
@@ -57,11 +59,12 @@ class RedisServerConfig:
 
     @property
     def url(self) -> str:
-        """The URL without user and password, for display."""
+        """The URL without user and password."""
         if self.path:
             return f"unix://{self.path}?db={self.db}"
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.scheme}://{host}:{self.port}/{self.db}"
+        query = "" if self.verifies_certificate else f"?{UNVERIFIED_TLS_OPTION}"
+        return f"{self.scheme}://{host}:{self.port}/{self.db}{query}"
 
 
 @immutable

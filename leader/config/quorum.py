@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from leader.base.durations import HOUR_MS
 from leader.config import rules
-from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, hide_password, parse_address
 from leader.config.certificates import TlsFileError, client_context
 from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
 from leader.config.secrets import read_password, warn_if_exposed
@@ -65,6 +65,7 @@ def read_quorum(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> Quoru
         diagnostics.add_value_error("quorum.generation", quorum.generation, rule)
     if any(instance.tls for instance in quorum.all_instances):
         _check_tls(tls, diagnostics)
+        _check_unverified_servers(quorum, diagnostics)
     elif "tls" in table:
         diagnostics.note("quorum.tls", "has no effect, because no server uses rediss://")
     table.reject_unknown_keys()
@@ -137,6 +138,7 @@ def _instance(entry: ServerListEntry, login: RedisLogin) -> RedisServerConfig:
         password=address.password if own else login.password,
         canonical=address.canonical,
         has_own_password=bool(address.password),
+        verifies_certificate=address.verifies_certificate,
     )
 
 
@@ -186,6 +188,12 @@ def _parse_entries(
         except ValueError as error:
             diagnostics.add_value_error(key, shown_url, str(error))
             continue
+        if not address.verifies_certificate:
+            diagnostics.note(
+                key,
+                "accepts any certificate: whoever intercepts the connection can read the password, "
+                "and cast that server's vote",
+            )
         if address.password:
             diagnostics.note(key, "holds a plain-text password; a quorum.password_file is safer")
         elif address.username:
@@ -262,6 +270,16 @@ def _check_tls(tls: TlsConfig, diagnostics: ConfigDiagnostics) -> None:
         client_context(tls.ca_file, tls.cert_file, tls.key_file if tls.cert_file else "", tls.pinned_file)
     except TlsFileError as error:
         diagnostics.add_value_error(f"quorum.tls.{error.key}", error.path, error.rule)
+
+
+def _check_unverified_servers(quorum: QuorumConfig, diagnostics: ConfigDiagnostics) -> None:
+    """Record an error if a URL would turn off the verification that a TLS file asks for."""
+    if all(instance.verifies_certificate for instance in quorum.all_instances):
+        return
+    for key, path in (("ca_file", quorum.tls.ca_file), ("pinned_file", quorum.tls.pinned_file)):
+        if path:
+            rule = f"must have no URL with {UNVERIFIED_TLS_OPTION} beside it, which would ignore this file"
+            diagnostics.add_value_error(f"quorum.tls.{key}", path, rule)
 
 
 def _readable_file(value: object) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, hide_password, parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document
 from leader.config.model import Config, RedisServerConfig
@@ -154,6 +154,11 @@ def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[st
     for address in _split_at_commas(addresses):
         url, parsed = _parse_argument(address, current.config)
         name, url = known.get(parsed.canonical, (re.sub(r"\W+", "-", parsed.name).strip("-"), url))
+        if parse_address(url).verifies_certificate != parsed.verifies_certificate:
+            raise UsageError(
+                f"{name} is listed already and keeps its URL: to add or remove {UNVERIFIED_TLS_OPTION}, "
+                f"edit {current.config.source} on each node, and reload"
+            )
         if name in entries:
             raise UsageError(f"{address} is listed twice: each server has one vote")
         entries[name] = url

@@ -429,7 +429,8 @@ class RedisConnection(Connection):
             tls = name = None
             if self._endpoint.tls:
                 self.phase = "handshaking"
-                tls, name = await get_tls_context(self._endpoint.credentials), self._endpoint.address.host
+                name, verify = self._endpoint.address.host, self._endpoint.address.verifies_certificate
+                tls = await get_tls_context(self._endpoint.credentials, verify=verify)
         except BaseException:
             sock.close()
             raise

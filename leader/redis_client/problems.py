@@ -19,7 +19,8 @@ from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, 
 
 _UNKNOWN_AUTHORITY = (
     "Redis server {name} presents a certificate from an authority that this node does not trust ({detail}); "
-    "set ca_file under [quorum] tls to that authority's certificate, or pinned_file to the server's own"
+    "set ca_file under [quorum] tls to that authority's certificate, or pinned_file to the server's own; "
+    "if its provider offers neither, end the URL with ?ssl_cert_reqs=none"
 )
 _OTHER_HOST = (
     "Redis server {name}{at} presents a certificate that was made for another host ({detail}); "

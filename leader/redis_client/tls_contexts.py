@@ -15,14 +15,16 @@ from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.problems import RedisTlsFileError
 
 _Paths = tuple[str, ...]
+_Key = tuple[_Paths, bool]
+"""The files, and whether the server's certificate is verified."""
 _FileVersions = tuple[tuple[int, ...] | None, ...]
 
-_contexts: dict[_Paths, tuple[_FileVersions, ssl.SSLContext]] = {}
+_contexts: dict[_Key, tuple[_FileVersions, ssl.SSLContext]] = {}
 _building = threading.Lock()
 """Makes the connections to all servers share one build."""
 
 
-async def get_tls_context(credentials: RedisCredentials) -> ssl.SSLContext:
+async def get_tls_context(credentials: RedisCredentials, *, verify: bool = True) -> ssl.SSLContext:
     """Return a context for the current content of the TLS files, so that certificates can be rotated.
 
     Raises:
@@ -32,7 +34,8 @@ async def get_tls_context(credentials: RedisCredentials) -> ssl.SSLContext:
     paths = tuple(str(file or "") for file in files)
     # The versions are read first, so a change during the build causes another one.
     versions = _file_versions(paths)
-    return _cached(paths, versions) or await run_in_thread(partial(_build, paths, versions))
+    key = paths, verify
+    return _cached(key, versions) or await run_in_thread(partial(_build, key, versions))
 
 
 def _file_versions(paths: _Paths) -> _FileVersions:
@@ -41,17 +44,18 @@ def _file_versions(paths: _Paths) -> _FileVersions:
     return tuple(file_version(path) for path in (*paths, system.cafile, system.capath) if path)
 
 
-def _cached(paths: _Paths, versions: _FileVersions) -> ssl.SSLContext | None:
-    cached_versions, context = _contexts.get(paths, (None, None))
+def _cached(key: _Key, versions: _FileVersions) -> ssl.SSLContext | None:
+    cached_versions, context = _contexts.get(key, (None, None))
     return context if cached_versions == versions else None
 
 
-def _build(paths: _Paths, versions: _FileVersions) -> ssl.SSLContext:
+def _build(key: _Key, versions: _FileVersions) -> ssl.SSLContext:
+    paths, verify = key
     with _building:
         try:
-            context = _cached(paths, versions) or client_context(*paths)
+            context = _cached(key, versions) or client_context(*paths, verify=verify)
         except TlsFileError as error:
             message = f"the TLS file {error.path} cannot be used (it {error.rule})"
             raise RedisTlsFileError(message) from error
-        _contexts[paths] = versions, context
+        _contexts[key] = versions, context
         return context

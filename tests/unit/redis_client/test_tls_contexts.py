@@ -21,7 +21,7 @@ def builds(monkeypatch: pytest.MonkeyPatch) -> list[threading.Thread]:
     monkeypatch.setattr(
         tls_contexts,
         "client_context",
-        lambda *paths: threads.append(threading.current_thread()) or build(*paths),
+        lambda *paths, verify: threads.append(threading.current_thread()) or build(*paths, verify=verify),
     )
     return threads
 
