@@ -93,7 +93,7 @@ def test_two_machines_alone_run_the_job_only_while_the_listed_one_is_up(deb):
 
 def test_nodes_of_one_managed_redis_run_the_job_once(deb):
     """The server has a host name, a password, and a certificate that the machines trust."""
-    (set_up,) = blocks("sh", "Managed Redis")
+    set_up, _test_command = blocks("sh", "Managed Redis")
     with bare_machines(deb) as (*nodes, server):
         authority = Authority(server.shared)
         authority.issue("server", f"DNS:{PRIMARY}")
