@@ -38,6 +38,13 @@ class CrontabJobs:
             return lines
         return [] if nodes and nodes[0].is_known else None
 
+    def last_installed_ms(self, key: JobKey) -> int:
+        """Return the latest time at which a node may have received a line of the job, or 0 without a line."""
+        nodes = self._cluster.inventories().values()
+        return max(
+            (node.line_installed_ms(line) for node in nodes for line in node.job_lines(*key)), default=0
+        )
+
     def may_be_due(self, key: JobKey, after_ms: int, until_ms: int) -> bool:
         """Return False only if this node's lines certainly had no run due in (`after_ms`, `until_ms`]."""
         own = self._cluster.inventories().get(self._node)

@@ -3,16 +3,19 @@
 from collections.abc import Callable, Sequence
 
 from leader.base import clock
-from leader.base.durations import MINUTE_NS
+from leader.base.durations import MINUTE_MS, MINUTE_NS
 from leader.election.rules.events import Instant
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.waiting.rules import (
     Obstacle,
     ParentState,
     latest_due_ms,
+    moved_run_ms,
+    nearer_run_ms,
     scheduled_parent_state,
     unscheduled_parent_state,
 )
+from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.run_details import RunStage
@@ -42,7 +45,20 @@ class ParentWait:
     def find_obstacle(self, run: JobHistoryEntry, parents: Sequence[str]) -> Obstacle | None:
         """Return the parent that ends the run, or else one for which it must wait."""
         obstacles = [obstacle for name in parents if (obstacle := self._check_parent(run, name))]
+        # This comes last. Earlier, one failure of a frequent parent would end a wait for another parent.
+        if not obstacles and (nearer_ms := self._find_nearer_runs(run)):
+            self._due_ms |= nearer_ms
+            return self.find_obstacle(run, parents)
         return max(obstacles, key=lambda obstacle: bool(obstacle.cause), default=None)
+
+    def _find_nearer_runs(self, run: JobHistoryEntry) -> dict[JobKey, int]:
+        return {
+            key: nearer_ms
+            for key, due_ms in self._due_ms.items()
+            if (nearer_ms := nearer_run_ms(self._history.get(key), due_ms, run.tick_ms))
+            # Two jobs can take turns, each with the other's previous run.
+            if not self._awaits_this_job(key)
+        }
 
     def _check_parent(self, run: JobHistoryEntry, name: str) -> Obstacle | None:
         """Return None if this parent has succeeded, or else why the run must wait or end.
@@ -85,8 +101,18 @@ class ParentWait:
             due_ms = latest_due_ms(lines or (), run.tick_ms)
             if due_ms is None:
                 return unscheduled_parent_state(parent, self._history.get(self._key), run.started_ms)
-            self._due_ms[key] = due_ms
+            self._due_ms[key] = self._find_moved_run(key, due_ms, run) or due_ms
         return scheduled_parent_state(parent, self._due_ms[key])
+
+    def _find_moved_run(self, key: JobKey, due_ms: int, run: JobHistoryEntry) -> int | None:
+        """Return when a parent ran at its old time, if its line came too late for the run of `due_ms`."""
+        crontabs = self._history.crontabs
+        may_still_be_called = run.started_ms - due_ms < DEFAULT_GAP_MS
+        # Cron reads a changed crontab only at its next minute.
+        if may_still_be_called or crontabs.last_installed_ms(key) <= due_ms - MINUTE_MS:
+            return None
+        lines, own_lines = crontabs.lines(key) or (), crontabs.lines(self._key) or ()
+        return moved_run_ms(self._history.get(key), lines, own_lines, due_ms)
 
     def _may_start_late(self, key: JobKey) -> bool:
         forecast = self._forecast(key)

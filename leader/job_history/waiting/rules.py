@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from leader.base.durations import DAY_MS, HOUR_MS
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.job_history.retry_rules import is_affected_by, is_later_start
 from leader.model.gap import DEFAULT_GAP_MS, MAX_CLOCK_LAG_MS
 from leader.model.inventory import GuardedCrontabLine
@@ -71,6 +71,55 @@ def latest_due_ms(lines: Sequence[GuardedCrontabLine], tick_ms: int) -> int | No
         if times := [at for line in predictable for at in line.due_times(until_ms - span_ms, until_ms)]:
             return max(times)
     return None
+
+
+def nearer_run_ms(parent: JobHistory, due_ms: int, tick_ms: int) -> int | None:
+    """Return the time of a parent's next run, if it has begun and counts instead of the run of `due_ms`.
+
+    Suppose that a report is due at 2:00, and its two parents at 2:00 and 2:01. The second parent was last due
+    yesterday. But when the first one ends, today's run of the second is replacing yesterday's data.
+
+    The obvious rule is to need the parent's latest run. A frequent parent would then starve its child.
+    So only its next run counts, and only if that is nearer to the child's time `tick_ms` than `due_ms` is.
+    """
+    child = _scheduled_minute(tick_ms)
+    nearer = range(child + 1, child + (child - _scheduled_minute(due_ms)))
+    starts_ms = (run.tick_ms for run in parent.runs if run.is_scheduled_start)
+    return min((at_ms for at_ms in starts_ms if _scheduled_minute(at_ms) in nearer), default=None)
+
+
+def _scheduled_minute(tick_ms: int) -> int:
+    return (tick_ms + MAX_CLOCK_LAG_MS) // MINUTE_MS
+
+
+def moved_run_ms(
+    parent: JobHistory,
+    lines: Sequence[GuardedCrontabLine],
+    child_lines: Sequence[GuardedCrontabLine],
+    due_ms: int,
+) -> int | None:
+    """Return when a parent ran instead of at `due_ms`, given that its `lines` are newer than that time.
+
+    Suppose that a dump ran at 2:00, and a deploy at 4:00 moves it to 3:00. No run of 3:00 was ever owed.
+
+    The obvious rule is to need the last run of any parent with a new line. But every line looks new on a new
+    machine, where yesterday's success would then stand in for a missed run. So the history must show the
+    move: the last run lies between two times of the new schedule.
+
+    That is also true of yesterday's run, if a move to an earlier time has skipped today's. So the run must be
+    nearer to `due_ms` than to the previous time, or be newer than the child's previous time.
+    """
+    last_ms = next((run.tick_ms for run in parent.runs if not run.is_manual), 0)
+    previous_ms = latest_due_ms(lines, due_ms - MINUTE_MS) or 0
+    if (
+        not _scheduled_minute(previous_ms + MINUTE_MS)
+        < _scheduled_minute(last_ms)
+        < _scheduled_minute(due_ms)
+    ):
+        return None
+    child_ms = latest_due_ms(child_lines, due_ms - MINUTE_MS)
+    is_new_to_child = child_ms is not None and _scheduled_minute(child_ms) < _scheduled_minute(last_ms)
+    return last_ms if is_new_to_child or due_ms - last_ms < last_ms - previous_ms else None
 
 
 def scheduled_parent_state(parent: JobHistory, due_ms: int) -> ParentState:
