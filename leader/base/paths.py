@@ -16,6 +16,8 @@ CATCH_UP_SUFFIX = ".catch-up"
 """The file named after the socket with this suffix exists while a missed run may start late."""
 SYSTEM_RUNTIME_DIR = "/run/leader"
 SYSTEM_STATE_DIR = "/var/lib/leader"
+SYSTEMD_RUNTIME = "/run/systemd/system"
+"""This directory exists while systemd runs. Source: sd_booted(3)."""
 MAX_SOCKET_PATH_BYTES = 107
 """The length limit of a Unix socket path. Source: unix(7), sun_path."""
 
@@ -153,3 +155,8 @@ def _check_length(path: str) -> str:
             "choose a shorter one with --socket, LEADER_SOCKET or LEADER_RUNTIME_DIR"
         )
     return path
+
+
+def has_systemd() -> bool:
+    """Return whether systemd runs."""
+    return os.path.exists(SYSTEMD_RUNTIME)

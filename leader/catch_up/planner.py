@@ -32,6 +32,7 @@ from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.node_cron import NodeCronSnapshot
+from leader.model.run_details import RunStage, RunTicket
 from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 
@@ -83,11 +84,8 @@ class JobHistories(Protocol):
     def repeatable_run(self, key: JobKey) -> JobHistoryEntry | None:
         """Return the job's latest run if it was interrupted, and had `LEADER_RERUN`."""
 
-    def has_node_confirmed_end(self, key: JobKey, run: JobHistoryEntry) -> bool:
-        """Return whether the node of a repeatable run has itself seen that run end."""
-
-    def awaits_parents(self, key: JobKey, run: JobHistoryEntry) -> bool:
-        """Return whether a run waits for a job of its `LEADER_NEEDS`."""
+    def run_ticket(self, key: JobKey, run: JobHistoryEntry) -> RunTicket:
+        """Return how far a run has come, according to its own node."""
 
     def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
@@ -238,7 +236,7 @@ class LateRunPlanner:
         """Yield a line's late runs that are running, and its owed run whose miss is not recorded yet."""
         for run in filter(lambda run: run.is_late, history.running):
             # Its parent's missed run may be a later one, and the two would then wait for each other.
-            if not self._history.awaits_parents(history.key, run):
+            if self._history.run_ticket(history.key, run).stage != RunStage.AWAITING_PARENTS:
                 yield EarlierRun(line.job, run.tick_ms, run.started_ms)
         # A run that no node called is recorded later than one whose call has failed.
         tick_ms = unrecorded_tick_ms(history, line, before_ms, clock.wall_ms())

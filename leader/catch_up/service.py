@@ -8,7 +8,7 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.base.capacity import MAX_LINES
-from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS, MINUTE_NS, SECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.logs import log
 from leader.base.paths import CATCH_UP_SUFFIX
@@ -39,6 +39,8 @@ LEAVE_TIMEOUT_NS = 10 * MINUTE_NS
 """How long a candidate must be absent, while this node has a majority, before it counts as having left."""
 RERUN_SILENCE_NS = 2 * MINUTE_NS
 """How long a node must be silent before its interrupted run is repeated without its word."""
+HOLD_MARGIN_MS = 2 * MINUTE_MS
+"""How long before a rerun's deadline a stopped agent's hold ends. The launcher runs only once a minute."""
 SHUTDOWN_MS = 90_000
 """How long a machine may keep running after its jobs got SIGTERM: systemd's default stop timeout."""
 CHECK_TIMEOUT_NS = 30 * SECOND_NS
@@ -235,11 +237,12 @@ class CatchUpService:
         )
 
     def _rerun_obstacle(self, run: MissedRun, interrupted: JobHistoryEntry) -> str:
-        node = interrupted.node
+        node, ticket = interrupted.node, self._history.run_ticket(run.key, interrupted)
         # A command outlives its agent, so an upgrade or a short partition must not start a second copy.
-        has_ended = self._history.has_node_confirmed_end(run.key, interrupted)
-        if not has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
-            return f"it may still be running on {node}"
+        if not ticket.has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
+            return f"it may still {'start' if ticket.is_waiting else 'be running'} on {node}"
+        if ticket.is_held(clock.wall_ms()) and clock.wall_ms() < run.deadline_ms - HOLD_MARGIN_MS:
+            return f"it may still be running on {node}, whose agent was stopped"
         # An exit code means that a signal ended the run. Its machine must not take the only rerun down too.
         if node == run.node and interrupted.code and clock.wall_ms() < interrupted.wall_end_ms + SHUTDOWN_MS:
             return f"{node} may be shutting down"

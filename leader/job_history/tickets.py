@@ -80,6 +80,8 @@ class RunTicketStore:
         self._queues: dict[str, list[LockQueueEntry]] = {}
         self._deferred: dict[str, Callable[[], None]] = {}
         """By run ID, a write that waits for the first sync. Earlier, it could undo a newer record."""
+        self._held_nonces: set[str] = set()
+        """The runs that this agent itself has held, as it stops."""
         records.first_sync_listeners.append(self._write_deferred)
 
     # Queries.
@@ -120,6 +122,12 @@ class RunTicketStore:
         if name in self._open:
             self._table.amend(name, tuple(ticket._replace(has_ended=True) for ticket in self._table[name]))
 
+    def end_holds(self, node: str) -> None:
+        """Undo `hold` for a node that will not return. Any later write of that node prevails."""
+        for name, tickets in tuple(self._open.items()):
+            if name.endswith(f":{node}") and any(ticket.held_until_ms for ticket in tickets):
+                self._table.amend(name, tuple(each._replace(held_until_ms=0) for each in self._table[name]))
+
     # This node's runs.
 
     def open(self, run: RunRecord, settings: JobSettings, *, is_waiting: bool) -> None:
@@ -156,6 +164,13 @@ class RunTicketStore:
         if ticket := self.find(key, run):
             self._put(key, run, ticket._replace(rerun_ms=0))
 
+    def hold(self, run: RunRecord, until_ms: int) -> None:
+        """Record that a run's command outlives this agent."""
+        key, entry = (run.job, run.election), JobHistoryEntry.from_record(run)
+        if ticket := self.find(key, entry):
+            self._held_nonces.add(run.nonce)
+            self._put(key, entry, ticket._replace(held_until_ms=until_ms))
+
     def end(self, run: RunRecord) -> None:
         """Record that a run has ended, which frees its lock."""
         key, entry = (run.job, run.election), JobHistoryEntry.from_record(run)
@@ -167,8 +182,12 @@ class RunTicketStore:
             self._put(key, entry, ticket._replace(has_ended=True))
 
     def reopen(self, key: JobKey, run: JobHistoryEntry) -> None:
-        """Undo `end_for_lost_node` for a run that is still active."""
+        """Undo `end_for_lost_node`, and an earlier agent's `hold`, for a run that is still active."""
         if self._records.is_first_sync_over and (ticket := self.find(key, run)):
+            # Until the run is marked as running again, only its hold may be preventing a rerun.
+            is_running = any(each.nonce == run.nonce for each in self._history_of(key).running)
+            if is_running and run.nonce not in self._held_nonces:
+                ticket = ticket._replace(held_until_ms=0)
             self._put(key, run, ticket._replace(has_ended=False))
 
     def _write_deferred(self) -> None:

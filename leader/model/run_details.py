@@ -48,6 +48,8 @@ class RunTicket(NamedTuple):
     """The time from the call to the start of the command, once a wait is over."""
     has_ended: bool = False
     """Whether the run's own node has seen it end, or has been silent for ten minutes."""
+    held_until_ms: int = 0
+    """Until when the run keeps its lock and is not repeated, because its agent has stopped cleanly."""
 
     lock: str = ""
     """For `LEADER_OVERLAP=wait` it is `job:election`, which no user can choose."""
@@ -59,3 +61,7 @@ class RunTicket(NamedTuple):
     def is_waiting(self) -> bool:
         """Whether the command has not started. That stays true if the run has ended while it waited."""
         return self.stage in (RunStage.AWAITING_PARENTS, RunStage.QUEUED)
+
+    def is_held(self, now_ms: int) -> bool:
+        """Return whether the command counts as running, although its agent has stopped."""
+        return not self.has_ended and now_ms < self.held_until_ms

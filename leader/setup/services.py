@@ -9,6 +9,7 @@ from time import sleep
 
 from leader.base.clock import now_ns
 from leader.base.files import read_stripped
+from leader.base.paths import has_systemd
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.redis_client.error_replies import RedisProblemKind
@@ -16,16 +17,9 @@ from leader.redis_client.problems import RedisProblem
 from leader.setup.redis_server import find_local_server, log_tail
 from leader.setup.servers import check_local_server, query_servers
 
-SYSTEMD_RUNTIME = "/run/systemd/system"
-"""This directory exists while systemd runs. Source: sd_booted(3)."""
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system")
 START_TIMEOUT_NS, POLL_INTERVAL_S = 30_000_000_000, 0.2
 AGENT, REDIS = "leader", "leader-redis"
-
-
-def has_systemd() -> bool:
-    """Return whether systemd runs."""
-    return Path(SYSTEMD_RUNTIME).exists()
 
 
 def has_systemd_units() -> bool:

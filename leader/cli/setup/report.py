@@ -2,6 +2,7 @@
 
 import shlex
 
+from leader.base.paths import has_systemd
 from leader.base.plurals import format_server_share
 from leader.config.model import Config
 from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
@@ -9,7 +10,6 @@ from leader.cron.host import local_host
 from leader.errors import RedisServerUnusableError, Refused
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.redis_client.problems import RedisProblem
-from leader.setup import services
 from leader.setup.firewall import firewall_advice
 from leader.setup.redis_server import find_local_server, find_program, runs_servers
 from leader.setup.servers import UNREACHABLE_ERRORS, check_local_server, query_servers
@@ -21,7 +21,7 @@ def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: 
         check_local_server(config)
     commands = "`leader redis` and `leader agent`" if find_local_server(config) else "`leader agent`"
     print(f"No systemd service is available: let your supervisor run {commands}.")
-    if services.has_systemd():
+    if has_systemd():
         print(f"To let systemd do that, run: {local_host().program or 'leader'} setup --install-service")
     if has_new_secrets:
         print("Restart any that are running.")

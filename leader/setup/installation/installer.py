@@ -14,7 +14,7 @@ from pathlib import Path
 
 from leader.base.files import sync_directory
 from leader.base.immutable import immutable
-from leader.base.paths import SYSTEM_STATE_DIR
+from leader.base.paths import SYSTEM_STATE_DIR, has_systemd
 from leader.cron.host import is_user
 from leader.errors import Refused
 from leader.setup import services
@@ -75,7 +75,7 @@ def plan_installation() -> InstallationPlan:
 
 
 def _check_machine() -> None:
-    if not services.has_systemd():
+    if not has_systemd():
         raise Refused(
             "systemd does not run on this machine: leave out --install-service, and let your supervisor run "
             "`leader agent`"

@@ -16,7 +16,7 @@ def test_disabled_unit_is_reported_only_while_it_runs(tmp_path, monkeypatch, sta
     systemctl.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     (tmp_path / "leader-redis.service").touch()
-    monkeypatch.setattr(services, "SYSTEMD_RUNTIME", tmp_path)
+    monkeypatch.setattr("leader.base.paths.SYSTEMD_RUNTIME", tmp_path)
     monkeypatch.setattr(services, "UNIT_DIRECTORIES", (tmp_path / "empty", tmp_path))
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "leader.toml")
     assert services.find_disabled_units(config) == disabled

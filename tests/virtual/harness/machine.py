@@ -45,7 +45,7 @@ class Machine:
         self.services: dict[str, Process] = {}
         """The `leader run` of each installed service. It starts again at a boot."""
         self.cron = Cron(self)
-        self.is_on, self.is_disk_full = True, False
+        self.is_on, self.is_shutting_down, self.is_disk_full = True, False, False
         self.is_paused, self.pause_duration = False, ""
         """What the test has asked for with `pause`."""
         self.boot_id = self.loop.random.randbytes(16).hex()
@@ -240,7 +240,7 @@ class Machine:
         """Kill all processes and the machine's Redis server, which loses its data."""
         for process in self.processes:
             process.kill()
-        self.is_on = False
+        self.is_on = self.is_shutting_down = False
         self.cluster.apply_link_changes()
         if self.server:
             self.server.kill()
@@ -248,6 +248,7 @@ class Machine:
 
     def shut_down(self) -> None:
         """Stop the services and then the agent, and power off."""
+        self.is_shutting_down = True
         for service in self.services.values():
             service.signal(signal.SIGTERM)
             self.cluster.wait_for_process(service)

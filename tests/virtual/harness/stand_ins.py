@@ -31,6 +31,7 @@ from leader.election import lease_files, store
 from leader.jobs import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
 from leader.model.inventory import CrontabScanSettings
 from leader.model.node_cron import CronDaemonObservation
+from leader.node import machine_shutdown
 from leader.reconfigure import local_agent
 from leader.redis_client.script import LuaScript
 from leader.setup import addresses
@@ -62,6 +63,11 @@ replaces(store, "machine_id")(lambda: current_process().machine.name)
 replaces(lease_files, "process_marker")(lambda: "")  # no lease files: they need /proc
 replaces(daemon, "cron_time_zone")(lambda: current_process().machine.cron.time_zone)
 replaces(crontabs, "shell_syntax_error")(lambda _shell, _line: "")
+
+
+@replaces(machine_shutdown, "systemd_state")
+async def _systemd_state() -> str:
+    return "stopping" if current_process().machine.is_shutting_down else "running"
 
 
 @replaces(addresses, "local_addresses")

@@ -1,0 +1,99 @@
+"""The lock and the rerun of a command whose agent is stopped."""
+
+import pytest
+
+from tests.virtual.accidents.calls import guards
+from tests.virtual.agent_views import TWO_NODES
+from tests.virtual.job_helpers import guarded_crontab, programs, recent
+
+
+def start_backup(cluster, settings="LEADER_LOCK=db LEADER_RERUN=30m", duration_s=3600):
+    """Wait until 01:57:55. The backup is running, and the vacuum is about to need its lock."""
+    backup, vacuum = programs(cluster, backup=duration_s, vacuum=1)
+    crontab = guarded_crontab(backup=(57, settings), vacuum=(58, "LEADER_LOCK=db"))
+    cluster.start(crontab, TWO_NODES, launcher=True)
+    cluster.wait_until("01:57:55")
+    return cluster.leader(), backup, vacuum
+
+
+@pytest.mark.parametrize("duration_s", [100, 450], ids=["ends meanwhile", "outlasts the stop"])
+def test_lock_and_rerun_wait_for_a_stopped_agents_return(cluster, duration_s):
+    """A run that is still running has not recovered."""
+    holder, backup, vacuum = start_backup(cluster, duration_s=duration_s)
+    holder.stop_agent()
+    assert "their locks and reruns wait up to 10m for this agent's return jobs=backup" in holder.log
+    cluster.wait_until("02:01:30")
+    assert not vacuum.starts
+    cluster.alerts.expect("backup was interrupted")
+    holder.start_agent()
+    cluster.wait_until("02:04:40")
+    assert (len(backup.starts), recent(holder, "backup")) == (1, ["done"])
+    assert vacuum.starts[0].at_ms >= backup.starts[0].process.ended_ms
+    cluster.alerts.expect("backup has recovered" if duration_s == 100 else "was not interrupted after all")
+
+
+def test_hold_ends_after_ten_minutes(cluster):
+    """Neither a reload of the other agent nor a loss of the servers' data changes that."""
+    holder, backup, vacuum = start_backup(cluster)
+    holder.stop_agent()
+    cluster.wait_until("02:00:20")
+    cluster.leader().reload_agent()
+    for server in cluster.servers:
+        server.execute("DEL", "leader:test:records", "leader:test:record-stamps")
+    cluster.wait_until("02:07:50")
+    assert (len(backup.starts), vacuum.starts) == (1, [])
+    cluster.wait_until("02:09:10")
+    assert (len(backup.starts), vacuum.minutes) == (2, ["02:07"])
+
+
+def test_hold_ends_in_time_for_the_reruns_deadline(cluster):
+    """That is 02:03."""
+    holder, backup, _ = start_backup(cluster, "LEADER_RERUN=6m")
+    holder.stop_agent()
+    cluster.wait_until("02:03")
+    assert backup.minutes in (["01:57", "02:01"], ["01:57", "02:02"])
+
+
+def crash(_cluster, holder):
+    """Kill the agent."""
+    holder.agent.kill()
+
+
+def shut_down(_cluster, holder):
+    """Stop the agent while the command is still running, and then power off."""
+    holder.shut_down()
+
+
+def stop_and_forget(cluster, holder):
+    """Stop the agent, and declare its node gone."""
+    holder.stop_agent()
+    cluster.wait(seconds=15)
+    cluster.leader().output_of(f"leader forget {holder}")
+
+
+def stop_after_the_guard_died(cluster, holder):
+    """Stop the agent while it waits for the guard to reconnect."""
+    for guard in guards(cluster, ["backup"]):
+        guard.kill_tree()
+    cluster.wait(seconds=1)
+    holder.stop_agent()
+
+
+def restart_and_crash(cluster, holder):
+    """Power off soon after the agent has returned."""
+    holder.restart_agent()
+    cluster.wait(seconds=5)
+    holder.power_off()
+
+
+@pytest.mark.parametrize(
+    "end", [crash, shut_down, stop_and_forget, stop_after_the_guard_died, restart_and_crash]
+)
+def test_nothing_is_held_for_a_node_that_is_gone(cluster, end):
+    """The lock is free after three leases, and the rerun starts with the launcher after two minutes."""
+    holder, backup, vacuum = start_backup(cluster)
+    end(cluster, holder)
+    cluster.wait_until("01:58:35")
+    assert vacuum.starts
+    cluster.wait_until("02:01:05")
+    assert len(backup.starts) == 2
