@@ -270,7 +270,9 @@ class CronHandoverPolicy:
         due_at = self.handover_at(led_since)
         return due_at is not None and now >= due_at
 
-    def handover_block(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlock | None:
+    def handover_block(
+        self, term: int, led_since: Instant, now: Instant, *, ignores_guards: bool = False
+    ) -> CronHandoverBlock | None:
         """Return the reason why the leader of `term` does not hand over, or None.
 
         While its cron works, this is the reason that would apply if cron failed now.
@@ -283,7 +285,7 @@ class CronHandoverPolicy:
         conditions = {
             CronHandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
             CronHandoverBlockReason.HOOKS: observed.has_hooks,
-            CronHandoverBlockReason.GUARD: observed.has_guard,
+            CronHandoverBlockReason.GUARD: observed.has_guard and not ignores_guards,
             CronHandoverBlockReason.OLDER_NODE: any(_cron(other) is None for other in alive),
             CronHandoverBlockReason.NO_SUCCESSOR: successor is None,
             CronHandoverBlockReason.EXTERNAL_JOBS: would_stop_jobs,

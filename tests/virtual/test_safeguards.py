@@ -154,3 +154,14 @@ def test_other_node_sends_the_alerts_of_a_leader_whose_first_sync_keeps_failing(
     assert [alert.sender for alert in cluster.alerts.received if "pay failed" in alert.text] == [
         follower.name
     ]
+
+
+def test_reload_of_the_leader_turns_no_safeguard_off(cluster):
+    """For a moment it must assume that a `leader run` will reconnect."""
+    cluster.start("* * * * * root leader once sync -- sync\n", ["web1", "web2"])
+    cluster.wait(minutes=1)
+    cluster.leader().reload_agent()
+    for _ in range(40):
+        safeguards = [each for node in cluster.machines for each in node.get("/v1/safeguards")["safeguards"]]
+        assert [each for each in safeguards if each["state"] == "off"] == []
+        cluster.wait(seconds=0.25)
