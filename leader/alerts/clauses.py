@@ -12,6 +12,7 @@ from typing import NamedTuple
 from leader.alerts.affected_nodes import departed_nodes, vanished_jobs
 from leader.alerts.current_facts import forecast_of
 from leader.alerts.notification_policy import Notification
+from leader.alerts.resolution import is_refuted_without_success
 from leader.model.cluster_state import ClusterState
 from leader.model.job_status import LateRunOutcome
 from leader.problems.crontab_problems import describe_crontab_consequence
@@ -51,6 +52,10 @@ JOB_ENDINGS = {
     AlertResolution.CLEARED: ("was cleared by an operator", "were cleared by an operator"),
     AlertResolution.REMOVED: ("is no longer scheduled", "are no longer scheduled"),
 }
+ACTIVE_RUN_ENDINGS: dict[str, tuple[str, str]] = {
+    ProblemKind.STUCK: ("is no longer stuck", "are no longer stuck"),
+    ProblemKind.SLOW: ("has ended its slow run", "have ended their slow runs"),  # it may have failed
+}
 NO_LATE_START, LATE_START = "will not start late", "will start late"
 
 
@@ -79,7 +84,9 @@ def describe_notification(state: ClusterState, notification: Notification, *, ha
 def with_ending(state: ClusterState, notification: Notification) -> Notification:
     """Add the clause about a problem's end, so that the text of a message agrees with its summary."""
     alert = notification.alert
-    if alert.problem.job or not (alert.resolution and notification.is_final):
+    if alert.problem.job and alert.resolution:
+        return notification._replace(ending=_describe_job_ending(state, notification, alert.resolution)[0])
+    if not (alert.resolution and notification.is_final):
         return notification
     clause = describe_notification(state, notification, had_outage=False)
     return notification._replace(ending=f"{clause.subject} {clause.text}" if clause.subject else clause.text)
@@ -108,7 +115,7 @@ def _describe_job(state: ClusterState, notification: Notification) -> Clause:
     if resolution is None:
         # A job's message has only its outcome and its node.
         return Clause(Urgency.NEEDS_A_PERSON, fault, sentence=problem.message)
-    text, plural = describe_job_ending(notification, resolution)
+    text, plural = _describe_job_ending(state, notification, resolution)
     if not notification.reports_problem:
         return Clause(Urgency.RESOLVED, text, plural=plural)
     # Nothing has made up for the run of a removed job, and this is the first message about it.
@@ -125,13 +132,21 @@ def _has_run_failed(state: ClusterState, problem: Problem) -> bool:
     return any(run.nonce == problem.run for run in failures)
 
 
-def describe_job_ending(notification: Notification, resolution: AlertResolution) -> tuple[str, str]:
+def _describe_job_ending(
+    state: ClusterState, notification: Notification, resolution: AlertResolution
+) -> tuple[str, str]:
     """Say how a job's problem has ended, for one job and for several."""
-    if resolution is AlertResolution.RECOVERED and notification.alert.problem.kind == ProblemKind.STUCK:
-        return "is no longer stuck", "are no longer stuck"
-    if resolution is AlertResolution.RECOVERED and notification.alert.problem.kind == ProblemKind.SLOW:
-        return "has ended its slow run", "have ended their slow runs"  # it may have failed
-    if resolution is AlertResolution.RECOVERED and notification.reports_problem:
+    problem = notification.alert.problem
+    job = state.jobs.get((problem.job, problem.election))
+    if resolution is AlertResolution.CLEARED and job and job.cleared_ms and not job.last_clear_ms:
+        return "was stopped by an operator", "were stopped by an operator"
+    if resolution is not AlertResolution.RECOVERED:
+        return JOB_ENDINGS[resolution]
+    if problem.kind in ACTIVE_RUN_ENDINGS:
+        return ACTIVE_RUN_ENDINGS[problem.kind]
+    if is_refuted_without_success(state, problem):
+        return f"was not {problem.kind} after all", f"were not {problem.kind} after all"
+    if notification.reports_problem:
         return "has succeeded since", "have succeeded since"
     return JOB_ENDINGS[resolution]
 

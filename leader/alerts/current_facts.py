@@ -86,8 +86,14 @@ def _possible_outage_ms(state: ClusterState, notification: Notification) -> int:
     alert, problem = notification.alert, notification.alert.problem
     if problem.properties.is_outage:
         return alert.raised_ms if alert.resolution else 0
-    if problem.kind == ProblemKind.LATE_START:
-        job = state.jobs.get((problem.job, problem.election))
-        run = job.find(problem.run) if job else None
-        return run.tick_ms if run else 0
-    return problem.at_ms if problem.kind == ProblemKind.MISSED and notification.reports_problem else 0
+    is_new_miss = problem.kind == ProblemKind.MISSED and notification.reports_problem
+    return lost_run_ms(state, problem) if is_new_miss or problem.kind == ProblemKind.LATE_START else 0
+
+
+def lost_run_ms(state: ClusterState, problem: Problem) -> int:
+    """Return when a problem's run was missed or interrupted, or 0 if that is no longer known."""
+    if problem.kind != ProblemKind.LATE_START:
+        return problem.at_ms
+    job = state.jobs.get((problem.job, problem.election))
+    run = job.find(problem.run) if job else None
+    return run.tick_ms if run else 0

@@ -1,21 +1,27 @@
-"""The recoveries that wait for other jobs, so that one cause does not send a recovery for each job.
+"""The recoveries and late starts that wait for other jobs, so that one cause sends few messages.
 
 After a database is repaired, each of its jobs recovers only with its next run. The obvious rule is to resolve
 each alert at once, and to delay its notification. But an older agent would take that delay for a failed
 delivery, and send the recovery itself. So the alert stays open instead, which every release understands.
 If the job fails again meanwhile, the receiver needs no new alarm either.
+
+A late start is an event, and has no open state. So `LateStartBatch` does delay its notification. An agent of
+0.7 then sends it as that release always has, and it still arrives only once.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 
-from leader.alerts.notification_policy import Alert
+from leader.alerts.current_facts import lost_run_ms
+from leader.alerts.notification_policy import Alert, Notification, has_elapsed
 from leader.base.durations import MINUTE_MS
 from leader.base.steps import Steps
 from leader.model.cluster_state import ClusterState
-from leader.problems.kinds import FAILURE_KINDS
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind
 from leader.problems.model import Problem
 
-MAX_HOLD_MS = 15 * MINUTE_MS
+MAX_HOLD_MINUTES = 15
+MAX_HOLD_MS = MAX_HOLD_MINUTES * MINUTE_MS
+OUTAGE_KINDS = ProblemKind.LATE_START, ProblemKind.MISSED, ProblemKind.INTERRUPTED
 SAME_CAUSE_MINUTES = 60
 """Jobs whose alerts began within this time have failed together. An hourly job can be that much later."""
 MAX_START_DELAY_MS = 2 * MINUTE_MS
@@ -78,3 +84,61 @@ def _may_recover(state: ClusterState, problem: Problem, until_ms: int) -> bool:
         return True
     since_ms = max(problem.at_ms, state.now_ms - MAX_START_DELAY_MS)
     return any(any(line.due_times(since_ms, until_ms)) for line in lines)
+
+
+class LateStartBatch:
+    """Limits one receiver's good news after an outage: late starts, and the recoveries of lost runs.
+
+    Late runs start one after another, so each would get a message. The first ones would also arrive before
+    the alarm about the others, which waits five minutes for their own late starts.
+
+    So a message with nothing but such news waits for any coming alarm, and for 15 minutes after the last one.
+    Any other message takes the news along. The times come from the shared alerts, so all senders agree.
+    """
+
+    def __init__(
+        self,
+        state: ClusterState,
+        receiver: str,
+        detected: Container[tuple[str, ...]],
+        *,
+        expects_late_start: bool,
+    ) -> None:
+        self._state = state
+        self._receiver = receiver
+        self._detected = detected
+        self._has_late_starts = expects_late_start
+        self._sent_ms = 0
+        """When the receiver last got such news, if that was within `MAX_HOLD_MINUTES`."""
+
+    def observe(self, alert: Alert) -> None:
+        """Note what the receiver knows of an alert. Call it with each one before `must_wait`."""
+        if alert.problem.kind not in OUTAGE_KINDS:
+            return
+        last, is_recent = alert.deliveries.get(self._receiver), False
+        # An alert that was closed silently still has the time of its alarm.
+        if last and last.is_final and last.at_ms >= alert.resolved_ms:
+            is_recent = not has_elapsed(MAX_HOLD_MINUTES, last.at_ms, self._state.now_ms)
+            self._sent_ms = max(self._sent_ms, last.at_ms if is_recent else 0)
+        if alert.problem.kind == ProblemKind.LATE_START and (is_recent or not alert.is_closed):
+            self._has_late_starts = True
+
+    def must_wait(
+        self, message: Sequence[Notification], expects_alarm: Callable[[], Steps[bool]]
+    ) -> Steps[bool]:
+        """Return whether a message that is due must be held back."""
+        if not (message and self._has_late_starts and all(map(self._is_good_news, message))):
+            return False
+        # A run that was due after the last message belongs to another outage.
+        if all(lost_run_ms(self._state, entry.alert.problem) < self._sent_ms for entry in message):
+            return True
+        since_ms = min(entry.alert.resolved_ms or entry.alert.raised_ms for entry in message)
+        return not has_elapsed(MAX_HOLD_MINUTES, since_ms, self._state.now_ms) and (
+            yield from expects_alarm()
+        )
+
+    def _is_good_news(self, notification: Notification) -> bool:
+        problem = notification.alert.problem
+        if problem.kind == ProblemKind.INTERRUPTED:
+            return not notification.reports_problem
+        return problem.kind in OUTAGE_KINDS and problem.key not in self._detected

@@ -4,7 +4,6 @@ from collections.abc import Container, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from leader.alerts.clauses import describe_job_ending
 from leader.alerts.notification_policy import Notification
 from leader.base import clock
 from leader.base.durations import format_duration
@@ -122,7 +121,7 @@ def _format_outcome(notification: Notification) -> str:
         label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"
         fault = FaultText(problem.fault, problem.cause if notification.reports_problem else "")
         return f"{label}: {notification.ending}; was: {reporter}{fault}{time}"
-    ending, _ = describe_job_ending(notification, resolution)
+    ending = notification.ending
     return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
 
 

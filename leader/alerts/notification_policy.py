@@ -152,7 +152,7 @@ class Notification(NamedTuple):
     outage: Outage | None = None
     """The outage that caused the problem, if any."""
     ending: str = ""
-    """How a problem without a job has ended, in the words of the summary."""
+    """How the problem has ended, in the words of the summary."""
 
 
 def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:

@@ -9,7 +9,6 @@ import math
 import os
 import sys
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict
 from typing import Annotated
 
 import typer
@@ -47,6 +46,7 @@ from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.errors import ConfigurationError, LeaderError, UsageError
 from leader.jobs.options import parse_duration_option
 from leader.membership.entry import decode
+from leader.model.job_status import is_untracked
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.safeguards import SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, count_problems
@@ -108,8 +108,13 @@ def format_report(
     for group in (*GROUPS.values(), CRONTABS):
         members = [finding for finding in detailed if group_of(finding) == group]
         if members:
-            parts += [StyledText(group, "bold"), *_format_finding(members), StyledText("")]
-    if is_terminal and not is_verbose and (needs_attention(found) or (verdict and verdict.problems)):
+            parts += [
+                StyledText(group, "bold"),
+                *_format_findings(members, is_terminal=is_terminal),
+                StyledText(""),
+            ]
+    is_abridged = is_terminal and not is_verbose and all(each.code != CONFIGURATION_SKIPPED for each in found)
+    if is_abridged and (needs_attention(found) or (verdict and verdict.problems)):
         return [*parts, cell(f"{_conclude(found, verdict).text}. --verbose shows more.", "bold")]
     if len(detailed) < len(found):
         notes = (finding for finding in found if finding.severity is FindingSeverity.INFO)
@@ -160,11 +165,22 @@ def group_of(finding: DoctorFinding) -> str:
     return GROUPS.get(finding.code.partition("-")[0], CRONTABS)
 
 
-def _format_finding(findings: Iterable[DoctorFinding]) -> Iterable[OutputPart]:
-    for finding in sorted(findings, key=lambda finding: ORDER.index(finding.severity)):
-        yield cell(f"  {finding.severity.upper()} {finding.code}: {finding.what}", STYLES[finding.severity])
-        yield cell(f"      why: {finding.why}")
-        yield cell(f"      do:  {finding.remedy}")
+def _format_findings(findings: Iterable[DoctorFinding], *, is_terminal: bool) -> Iterable[OutputPart]:
+    """Yield the findings by severity. A terminal gets one that repeats within a file only once."""
+    groups: dict[object, list[DoctorFinding]] = {}
+    for index, finding in enumerate(sorted(findings, key=lambda finding: ORDER.index(finding.severity))):
+        line = finding.line if is_terminal else None
+        key = (finding.severity, finding.code, finding.why, line.file, line.summary) if line else index
+        groups.setdefault(key, []).append(finding)
+    for group in groups.values():
+        first, what = group[0], group[0].what
+        if first.line and len(group) > 1:
+            numbers = ", ".join(str(each.line.number) for each in group if each.line)
+            what = f"{first.line.file}: {first.line.summary} (lines {numbers})"
+        yield cell(f"  {first.severity.upper()} {first.code}: {what}", STYLES[first.severity])
+        yield cell(f"      why: {first.why}")
+        # Each line may have a correction of its own.
+        yield from (cell(f"      do:  {remedy}") for remedy in dict.fromkeys(each.remedy for each in group))
 
 
 def _conclude(found: Sequence[DoctorFinding], verdict: Verdict | None) -> StyledText:
@@ -277,11 +293,12 @@ def _is_configured_elsewhere(agent: ReadOnlyAgentClient) -> bool:
 
 
 def _fetch_job_names(agent: ReadOnlyAgentClient) -> set[str] | None:
-    """Return the names of the cluster's current jobs, or None if the agent cannot tell."""
+    """Return the names of the current jobs that record results, or None if the agent cannot tell."""
     try:
-        return {job.job for job in fetch_job_status(agent).jobs if not job.removed}
+        jobs = fetch_job_status(agent).jobs
     except LeaderError:
         return None
+    return {job.job for job in jobs if not (job.removed or is_untracked(job.lines))}
 
 
 def is_node(config: str, socket: str) -> bool:
@@ -309,10 +326,9 @@ def print_findings(
 ) -> None:
     """Print the findings. Their JSON has a closed format, which lacks the verdict."""
     if as_json:
-        show_json({"findings": [asdict(finding) for finding in found], "checked": checked})
+        show_json({"findings": [finding.to_json() for finding in found], "checked": checked})
     else:
-        is_abridged = sys.stdout.isatty() and all(finding.code != CONFIGURATION_SKIPPED for finding in found)
-        show(*format_report(found, checked, verdict, is_verbose=is_verbose, is_terminal=is_abridged))
+        show(*format_report(found, checked, verdict, is_verbose=is_verbose, is_terminal=sys.stdout.isatty()))
 
 
 def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:

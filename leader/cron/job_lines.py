@@ -32,6 +32,7 @@ from leader.cron.syntax import CronEntry
 from leader.errors import Refused
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
+from leader.model.runs import JobKey, find_parent_key
 from leader.model.schedule import UTC, TimeZone
 
 OUTPUT_REDIRECT = re.compile(r"[12&]?>[>|]?+(?P<file>[^&].*)")
@@ -144,6 +145,26 @@ def read_labels(report: JobStatusReport) -> JobLabels:
     """Return the labels of the jobs with generated names. Without such a job, no crontab is read."""
     unnamed = replace(report, jobs=tuple(filter(may_be_unnamed, report.jobs)))
     return job_labels(unnamed, read_commands(unnamed))
+
+
+def read_children(report: JobStatusReport, parents: set[JobKey]) -> list[str]:
+    """Return the enabled jobs that need one of `parents`, also indirectly, by this node's readable lines."""
+    jobs = {(job.job, job.election): job for job in report.jobs if job.lines}
+    lines = (
+        line for job in jobs.values() for line in job.lines if line.may_claim and report.node in line.nodes
+    )
+    children: dict[JobKey, set[JobKey]] = {}
+    for file in {line.file for line in lines}:
+        with contextlib.suppress(Refused):
+            for local in read_guarded_lines(file, UTC):
+                key = local.guard.job_key
+                calls = (call for call in local.line.once_jobs if key[0] in call.names)
+                for name in (name for call in calls for name in call.settings.parents):
+                    children.setdefault(find_parent_key(name, key[1], jobs, parents), set()).add(key)
+    found = list(parents)
+    for key in found:
+        found += sorted(children.pop(key, ()))
+    return list(dict.fromkeys(key[0] for key in found if key in jobs and not jobs[key].disabled))
 
 
 def has_own_launcher(user: str) -> bool:

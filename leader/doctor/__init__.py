@@ -8,7 +8,9 @@ the rules for the cluster, and `cli/doctor.py` collects their facts.
 """
 
 from collections.abc import Iterable
+from dataclasses import field
 from enum import StrEnum
+from typing import NamedTuple
 
 from leader.base.immutable import immutable
 
@@ -19,6 +21,14 @@ class FindingSeverity(StrEnum):
     INFO = "info"
     WARNING = "warning"
     CRITICAL = "critical"
+
+
+class FindingLine(NamedTuple):
+    """The parts of the observation in a finding about one crontab line."""
+
+    file: str
+    number: int
+    summary: str
 
 
 @immutable
@@ -33,6 +43,11 @@ class DoctorFinding:
     what: str
     why: str
     remedy: str
+    line: FindingLine | None = field(default=None, compare=False)
+
+    def to_json(self) -> dict[str, str]:
+        """Return the public fields."""
+        return {name: getattr(self, name) for name in ("severity", "code", "what", "why", "remedy")}
 
 
 def needs_attention(findings: Iterable[DoctorFinding]) -> bool:

@@ -1,24 +1,37 @@
 """Rules for job controls that need several crontabs or the cluster: parents, cycles and older nodes."""
 
+import os
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field
 from difflib import get_close_matches
+from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from itertools import islice, pairwise
 
-from leader.api.job_settings import RERUN, SLOW_AFTER, JobSettings
-from leader.base.durations import format_duration
+from leader.api.job_settings import DEFAULT_SETTINGS, RERUN, SLOW_AFTER, JobSettings
+from leader.base import clock
+from leader.base.durations import HOUR_MS, format_duration
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.cron.inventory_lines import schedule_text
-from leader.cron.parser import ParsedCrontab
+from leader.cron.inventory_lines import schedule_text, to_schedule
+from leader.cron.job_lines import cron_root
+from leader.cron.parser import CrontabLine, ParsedCrontab
+from leader.cron.time_zones import machine_zone, named_zone
 from leader.doctor import DoctorFinding
 from leader.doctor.cron_problem import CRITICAL, WARNING
+from leader.jobs.line_name import job_name_for_line
 from leader.model.runs import JobKey
+from leader.model.schedule import MAX_SEARCH_MS, Schedule, TimeZone
 from leader.problems.model import list_names
 
 MAX_FINDINGS = 20
-"""For unknown parents, and for cycles. Each one costs a search through all jobs."""
+"""For each rule about parents. An unknown one or a cycle costs a search through all jobs."""
+SAMPLED_RUNS = 7
+SOONER_FACTOR = 5
+"""A parent is due just after its child if its previous time is at least this much further away."""
+JOB_ASSIGNMENT = re.compile(r"""\bLEADER_JOB=["']?([\w.-]+)""")
+_Times = tuple[Schedule, TimeZone]
 
 
 @immutable
@@ -26,7 +39,7 @@ class ClusterJobFacts:
     """What the running cluster adds to the checked crontabs. The default is for a check without one."""
 
     job_names: Collection[str] | None = None
-    """The jobs on all nodes, including those that only a timer or the library starts."""
+    """The jobs on all nodes that record results, including those that only a timer or the library starts."""
     older_candidates: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """By election, the nodes that can lead it but lack the job controls."""
 
@@ -42,29 +55,49 @@ class JobDefinition:
     location: str
     timing: tuple[str, str]
     """The schedule and its time zone, as they are written."""
-    settings: JobSettings
-    mentions_rerun: bool
+    schedule: Schedule
+    settings: JobSettings = DEFAULT_SETTINGS
+    mentions_rerun: bool = False
     """Also true for `LEADER_RERUN=0`, which marks a job that must not be repeated."""
+    records_results: bool = True
+    """False for an `is-leader` line. It has a definition for each name by which a child may mean it."""
 
 
 def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
     """Yield the jobs of a crontab."""
     for line in crontab.guarded:
+        location = printable(f"{crontab.name}:{line.entry.number}")
+        timing = schedule_text(line.entry), line.entry.zone_name(crontab.host.cron)
+        common = location, timing, to_schedule(line.entry, crontab.host.cron)
         for job in filter(lambda job: job.names, line.once_jobs):
             key = job.names[0], job.values.get("--election", "default")
-            location = printable(f"{crontab.name}:{line.entry.number}")
-            timing = schedule_text(line.entry), line.entry.zone_name(crontab.host.cron)
-            yield JobDefinition(key, location, timing, job.settings, bool(job.values.get(RERUN.option)))
+            yield JobDefinition(key, *common, job.settings, bool(job.values.get(RERUN.option)))
+        for key in _is_leader_keys(crontab, line):
+            yield JobDefinition(key, *common, records_results=False)
+
+
+def _is_leader_keys(crontab: ParsedCrontab, line: CrontabLine) -> Iterator[JobKey]:
+    """Yield an `is-leader` line's generated name, its program, and any `LEADER_JOB`, which it ignores."""
+    call = next((call for _, call in line.calls if call.name == "is-leader"), None)
+    if call is None or line.script is None or line.once_jobs:
+        return
+    election, text = (*call.parsed.names, "")[0], line.script.text.text
+    generated = job_name_for_line(line.entry.user or crontab.owner, election, os.fsencode(text))
+    for name in (generated, generated.rpartition("-")[0], *JOB_ASSIGNMENT.findall(text)):
+        yield name, election
 
 
 def check_job_controls(
     jobs: Sequence[JobDefinition], cluster: ClusterJobFacts = NO_CLUSTER
 ) -> list[DoctorFinding]:
     """Check the jobs of all crontabs together."""
+    unrecorded = {job.key[0]: job.location for job in jobs if not job.records_results}
+    jobs = [job for job in jobs if job.records_results]
     graph = _JobGraph(jobs)
     return [
         *islice(_cycles(graph), MAX_FINDINGS),
-        *islice(_unknown_parents(jobs, cluster.job_names), MAX_FINDINGS),
+        *islice(_unknown_parents(jobs, unrecorded, cluster.job_names), MAX_FINDINGS),
+        *islice(_later_parents(jobs, graph), MAX_FINDINGS),
         *_missing_reruns(jobs, graph),
         *_older_candidates(jobs, cluster.older_candidates),
     ]
@@ -114,22 +147,72 @@ def _find_cycle(edges: Mapping[JobKey, Sequence[JobKey]]) -> list[JobKey]:
 
 
 def _unknown_parents(
-    jobs: Sequence[JobDefinition], cluster_names: Collection[str] | None
+    jobs: Sequence[JobDefinition], unrecorded: Mapping[str, str], cluster_names: Collection[str] | None
 ) -> Iterator[DoctorFinding]:
-    """Warn once of each unknown parent. It is not critical: a timer's job is unknown until its first run."""
+    """Warn once of each unknown parent. It is not critical: a timer's job is unknown until its first run.
+
+    `unrecorded` has the locations of the `is-leader` lines, by name.
+    """
     known = {job.key[0] for job in jobs}.union(cluster_names or ())
     searched = "in the checked files" if cluster_names is None else "that the cluster knows"
     children = {name: job for job in reversed(jobs) for name in job.settings.parents if name not in known}
     for name, job in sorted(children.items()):
-        similar = get_close_matches(name, known - {job.key[0]}, 1)
-        remedy = f"write {similar[0]}" if similar else f"give that job's line LEADER_JOB={name}"
+        if name in unrecorded:
+            fault = "whose guard is-leader records no result"
+            remedy = f"in {unrecorded[name]}, replace that guard with: leader once {name} -- COMMAND"
+        else:
+            fault, similar = f"which is no job {searched}", get_close_matches(name, known - {job.key[0]}, 1)
+            remedy = f"write {similar[0]}" if similar else f"give that job's line LEADER_JOB={name}"
+            remedy += f", unless another crontab, a timer or a program starts {name}"
         yield DoctorFinding(
             WARNING,
             "crontab-parent-unknown",
-            f"{job.location}: {job.key[0]} needs {name}, which is no job {searched}",
+            f"{job.location}: {job.key[0]} needs {name}, {fault}",
             "without that job's success it does not start, and raises an alert",
-            f"{remedy}, unless another crontab, a timer or a program starts {name}",
+            remedy,
         )
+
+
+def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[DoctorFinding]:
+    """Warn of a parent that is due just after its child, as if the child would wait for it."""
+    now_ms, find_delay_ms = clock.wall_ms(), cache(_parent_delay_ms)
+
+    @cache
+    def zone_of(name: str) -> TimeZone:
+        return named_zone(name) or machine_zone(cron_root(), None)
+
+    def times_of(job: JobDefinition) -> _Times:
+        return job.schedule, zone_of(job.timing[1])
+
+    parent_times = cache(lambda key: frozenset(map(times_of, graph.lines[key])))
+    for job in jobs:
+        for key in graph.parents(job):
+            if delay_ms := find_delay_ms(times_of(job), parent_times(key), now_ms):
+                child, parent = job.key[0], key[0]
+                yield DoctorFinding(
+                    WARNING,
+                    "crontab-parent-later",
+                    f"{job.location}: {child} needs {parent}, which is due {format_duration(delay_ms)} after it",
+                    f"it can start on the previous success of {parent}, without waiting for the new run",
+                    f"schedule {child} at the time of {parent} or later, unless it needs the previous run",
+                )
+
+
+def _parent_delay_ms(child: _Times, parents: Collection[_Times], now_ms: int) -> int:
+    """Return how soon a parent is due after most runs of its child, or 0 unless that looks like a mistake."""
+
+    def first_due_ms(after_ms: int, until_ms: int) -> int:
+        firsts = (next(schedule.due_times(zone, after_ms, until_ms), 0) for schedule, zone in parents)
+        return min(filter(None, firsts), default=0)
+
+    schedule, zone = child
+    periods = list(islice(pairwise(schedule.due_times(zone, now_ms, now_ms + MAX_SEARCH_MS)), SAMPLED_RUNS))
+    delays_ms = []
+    for at_ms, next_ms in periods:
+        parent_ms = first_due_ms(at_ms, min(at_ms + HOUR_MS, next_ms - 1))
+        if parent_ms and not first_due_ms(at_ms - SOONER_FACTOR * (parent_ms - at_ms), at_ms):
+            delays_ms.append(parent_ms - at_ms)
+    return min(delays_ms) if 2 * len(delays_ms) > len(periods) else 0
 
 
 def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[DoctorFinding]:

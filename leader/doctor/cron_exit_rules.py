@@ -85,6 +85,38 @@ def check_follow_ups(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 yield CrontabProblem(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
 
 
+def check_sequences(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a job such as `renew; fine; notify`, whose result is only that of its last program.
+
+    It is a note, because the later programs may be meant to run after a failure.
+    """
+    for line in crontab.guarded:
+        scripts = (script for _, root in line.job_scripts for script in root.all_scripts())
+        programs = [name for script in scripts for name in _unchecked_programs(script, script.tree)]
+        if programs:
+            summary = f"the command after ; hides the exit code of {', '.join(dict.fromkeys(programs))}"
+            remedy = "join the commands with &&, or give each its own line; add || true if one may fail"
+            yield CrontabProblem(INFO, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy)
+
+
+def _unchecked_programs(script: ParsedShellLine, commands: ShellCommandList) -> Iterator[str]:
+    """Yield each program that is followed by `;`, and later by another program."""
+    text = script.text.text
+    if script.stops_on_error or EXITS_ON_ERROR.search(text) or EXIT_CODE_VARIABLE.search(text):
+        return
+    last_job = max((index for index, each in enumerate(commands.pipelines) if _job_program(each)), default=0)
+    unchecked: list[str] = []
+    for index, pipeline in enumerate(commands.pipelines):
+        group = pipeline.parts[-1]
+        if isinstance(group, CompoundShellCommand) and group.kind in ("{", "("):
+            yield from _unchecked_programs(script, group.lists[0])
+        unchecked.append(_job_program(pipeline))
+        if pipeline.operator in (";", "\n") and index < last_job:
+            yield from filter(None, unchecked)
+        if pipeline.operator != "&&":
+            unchecked = []
+
+
 def _hidden_results(
     script: ParsedShellLine, commands: ShellCommandList, *, may_exit: bool = True
 ) -> Iterator[tuple[str, str, tuple[TextEdit, ...]]]:
@@ -207,4 +239,4 @@ def _keep_exit_code(
     )
 
 
-RULES = (check_cronic, check_follow_ups, check_curl)
+RULES = (check_cronic, check_follow_ups, check_sequences, check_curl)

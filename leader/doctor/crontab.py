@@ -9,6 +9,7 @@ from leader.cron.draft import load_draft
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.doctor import (
     DoctorFinding,
+    FindingLine,
     FindingSeverity,
     cron_call_rules,
     cron_duplicate_rules,
@@ -142,12 +143,15 @@ def _to_finding(name: str, problem: CrontabProblem, line: str, edits: list[TextE
     If the problem has an automatic fix, the entry shows `line` with `edits` applied. `edits` includes the
     fixes for the other problems in the same line.
     """
-    location = f"{name}:{problem.number}" if problem.number else name
     remedy = problem.remedy
     if problem.edits:
         remedy += f"write line {problem.number} as: {apply_edits(line, edits)}"
-    texts = (f"{location}: {problem.summary}", problem.impact, remedy)
-    return DoctorFinding(problem.severity, problem.code, *map(_replace_invalid_bytes, texts))
+    name, summary, impact, remedy = map(
+        _replace_invalid_bytes, (name, problem.summary, problem.impact, remedy)
+    )
+    location = f"{name}:{problem.number}" if problem.number else name
+    source = FindingLine(name, problem.number, summary) if problem.number else None
+    return DoctorFinding(problem.severity, problem.code, f"{location}: {summary}", impact, remedy, source)
 
 
 def _replace_invalid_bytes(text: str) -> str:

@@ -45,6 +45,7 @@ class JobHistoryMaintainer:
         """By nonce, when a run last did not look abandoned, and the Unix time when its node was alive."""
         self._orphaned_since: dict[str, Instant] = {}
         """By nonce, since when a ticket of this node has had no guard."""
+        self._listed_jobs: frozenset[JobKey] = frozenset()
         self._protected_at = clock.now_ns()
         self._faults = FaultLog("the history of job %s cannot be cleaned up")
 
@@ -65,6 +66,8 @@ class JobHistoryMaintainer:
         if self._history.has_synced and (running := self._history.running()):
             self._interrupt_abandoned(running, liveness(), now)
         self._end_orphaned_tickets(liveness, now)
+        with self._faults.contain("*"):
+            self._mark_newly_listed_jobs()
         self._history.write_due()
         if self._history.has_synced and now - self._protected_at > PROTECTION_INTERVAL_NS:
             self._protected_at = now
@@ -72,6 +75,22 @@ class JobHistoryMaintainer:
                 if self._leads(key[1]):
                     with self._faults.contain(key[0]):
                         self._history.update_protection(key)
+
+    def _mark_newly_listed_jobs(self) -> None:
+        """Record that a job is in a crontab, if it has run before a scan found its line.
+
+        It would otherwise count as started outside cron, and its removal would never end its alert.
+        """
+        listed = self._history.crontabs.job_keys()
+        if listed is self._listed_jobs or not self._history.has_synced:
+            return
+        for key in listed - self._listed_jobs:
+            with self._faults.contain(key[0]):
+                history = self._history.get(key)
+                if history.runs and not history.was_in_crontab:
+                    recorded = (run for run in history.runs if run.is_recorded_by_its_node)
+                    self._history.update(history.with_runs(run._replace(in_crontab=True) for run in recorded))
+        self._listed_jobs = listed
 
     def _revive(self, local: RunRecord) -> None:
         """Mark a connected run as running again if it was taken for interrupted, as in a partition."""

@@ -249,8 +249,9 @@ async def _clear(
 async def _stop(
     service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
-    warning = await service.stop(jobs, peer)
-    return _change_result(service, jobs, warning, changed=any(job.running for job in jobs))
+    runs, warning = await service.stop(jobs, peer)
+    changed = bool(runs) or any(job.running for job in jobs)
+    return _change_result(service, jobs, warning, changed=changed) | {"stopped_runs": runs}
 
 
 async def _logs(
@@ -261,7 +262,7 @@ async def _logs(
 
 def _change_result(
     service: JobManagementService, jobs: Sequence[JobStatus], warning: str, *, changed: bool
-) -> object:
+) -> dict[str, object]:
     elections = {job.election for job in jobs}
     current = [replace(job, runs=()) for job in service.jobs_named(jobs[0].job) if job.election in elections]
     return {"changed": changed, "warning": warning, "jobs": current}

@@ -202,7 +202,13 @@ class RunTicketStore:
         tickets = changed, *(ticket for ticket in self._table.get(name, ()) if ticket.nonce != run.nonce)
         ended = [ticket for ticket in tickets if ticket.has_ended]
         unended = sorted((ticket for ticket in tickets if not ticket.has_ended), key=_retention_order)
-        self._table.put(name, (*unended[:MAX_OPEN_TICKETS], *ended[:MAX_ENDED_TICKETS]))
+        # Only its ticket may show that a run never started, so that one stays while there is room.
+        history = self._history_of(key)
+        unstarted = (
+            each for each in ended[MAX_ENDED_TICKETS:] if each.is_waiting and history.find(each.nonce)
+        )
+        kept = *unended[:MAX_OPEN_TICKETS], *ended[:MAX_ENDED_TICKETS], *unstarted
+        self._table.put(name, kept[: MAX_OPEN_TICKETS + MAX_ENDED_TICKETS])
 
     def _update_indexes(self, name: str) -> None:
         job, election, node = map(require_name, name.split(":"))

@@ -266,12 +266,12 @@ class JobHistory:
 
     @property
     def was_in_crontab(self) -> bool:
-        """Whether the job was listed in a crontab at the time of its latest scheduled run.
+        """Whether the job was listed in a crontab at its latest scheduled run, or has been since.
 
         This distinguishes a job that was removed from the crontabs from one that is started outside cron.
         If the job has only run by hand, its latest manual run decides.
         """
-        # Only a run's own node sets `in_crontab`.
+        # A run that was only observed in Redis has no `in_crontab`.
         recorded = [run for run in self.runs if run.is_recorded_by_its_node]
         scheduled = [run for run in recorded if not run.is_manual]
         return next((run.in_crontab for run in scheduled or recorded), False)

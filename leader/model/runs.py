@@ -1,5 +1,6 @@
 """A scheduled run of a job, and its states. A job is identified by its name and its election."""
 
+from collections.abc import Collection
 from enum import StrEnum
 
 from leader.base.immutable import immutable
@@ -71,3 +72,16 @@ class RunRecord:
     age_ms: int = 0
     duration_ms: int = 0
     code: int = 0
+
+
+def find_parent_key(
+    name: str, election: str, scheduled: Collection[JobKey], recorded: Collection[JobKey]
+) -> JobKey:
+    """Return the job that a name in `LEADER_NEEDS` means, preferably one in the child's election."""
+    # Crontabs come first, because a job that has moved to another election leaves its history behind.
+    for keys in (scheduled, recorded):
+        if (name, election) in keys:
+            break
+        if others := [key for key in keys if key[0] == name]:
+            return min(others)
+    return name, election

@@ -63,7 +63,7 @@ class Problem:
     """The affected jobs, or the first of them, if there can be several."""
     job_count: int = 0
     label: str = ""
-    """What a summary calls the first of those jobs, if their names are generated."""
+    """Words for a summary: the first of those jobs if its name is generated, or why a run did not start."""
     is_plain: bool = False
     """Whether only the public fields are known, so that `fault` is the whole message."""
 

@@ -8,6 +8,8 @@ fault. A claim that reached only a minority is stored as interrupted, although i
 `--rerun-interrupted` asks for a second start. And after a clock was set back, a new run can get the time of
 an old one. Only the agent that grants a run can tell these apart, so it marks a run that it takes for the
 first start of its tick. An older agent marks nothing, and its second starts are not reported.
+
+Nor is a claim a start while it waits for a parent or a lock. One of the two is then normally cancelled.
 """
 
 from collections.abc import Iterator
@@ -21,6 +23,7 @@ from leader.model.runs import FINISHED_STATES
 from leader.problems.job_problems import job_problem
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
+from leader.problems.unstarted_runs import is_unstarted
 
 
 class DoubledRun(NamedTuple):
@@ -37,7 +40,9 @@ class DoubledRun(NamedTuple):
 
 def second_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
     """Return the event for the latest split that has doubled a run of the job. Its `subject` is the split."""
-    doubled = list(_find_doubled_runs(job))
+    doubled = [
+        runs for runs in _find_doubled_runs(job) if not any(is_unstarted(state, job, run) for run in runs)
+    ]
     if not doubled:
         return None
     split = max(run.split for run in doubled)

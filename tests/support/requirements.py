@@ -27,6 +27,7 @@ DEBIAN_PACKAGES = {
     "celery": "celery python3-redis",
     "createrepo_c": "createrepo-c",
     "crontab": "cron",
+    "dbus-daemon": "dbus",
     "dpkg-deb": "dpkg",
     "flock": "util-linux",
     "fsfreeze": "util-linux",

@@ -31,6 +31,7 @@ from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.run_control import RUN_DETAILS_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
 from leader.job_history.tickets import TICKET_SCHEMA
+from leader.job_history.waiting.durations import COMMAND_DURATION_SCHEMA
 from leader.missed_runs.records import SCHEDULE_CHECK_SCHEMA
 from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint
 from leader.model.gap import MAX_OUTPUT_BYTES
@@ -57,6 +58,7 @@ JOB_SCHEMAS = (
     REMOVAL_SCHEMA,
     STOP_REQUEST_SCHEMA,
     RUN_DETAILS_SCHEMA,
+    COMMAND_DURATION_SCHEMA,
 )
 BULK_STRING_OVERHEAD = len("$999\r\n\r\n")
 JOINT_INSTANCES = 2 * MAX_INSTANCES

@@ -78,3 +78,15 @@ def test_recommended_date_test_keeps_the_alert_until_the_job_succeeds(cluster):
     cluster.job("test").exit_code = cluster.job("pay").exit_code = 0
     cluster.wait_until("02:13")
     cluster.alerts.expect("pay has recovered")
+
+
+def test_terminal_gets_a_repeated_finding_once_with_its_lines(cluster):
+    """A pipe and the JSON still have each line."""
+    lines = (f"0 {hour} * * * root flock -n /run/{hour}.lock job{hour}\n" for hour in range(3))
+    cluster.start("SHELL=/usr/bin/leader-once\n" + "".join(lines), ["web1"])
+    node = cluster.leader()
+    shown = node.run("sh -c 'TERM=dumb COLUMNS=300 leader doctor'").output
+    assert shown.count("crontab-flock") == shown.count("replace flock") == 1
+    assert "flock fails while the previous run is active (lines 2, 3, 4)" in shown
+    for command in ("leader doctor", "leader doctor --json"):
+        assert node.run(command).output.count("crontab-flock") == 3

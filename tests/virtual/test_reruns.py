@@ -3,6 +3,7 @@
 import pytest
 
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.harness.machine import LAUNCHER_CRONTAB
 from tests.virtual.job_helpers import (
     forecast,
     guarded_crontab,
@@ -92,3 +93,32 @@ def test_late_child_does_not_hold_up_its_parents_later_run(cluster):
     stop_services_until(cluster, "02:08:10")
     cluster.wait_for(lambda: cluster.job("upload").starts, within_s=360)
     assert [start.tick for start in cluster.job("dump").starts] == ["02:07"]
+
+
+@pytest.mark.parametrize("seconds", [15, 100], ids=["still stored as running", "stored as interrupted"])
+def test_stop_cancels_a_pending_rerun_and_says_so(cluster, seconds):
+    """A second stop has nothing left to do."""
+    dump, node = start_dump(cluster, TWO_NODES)
+    node.power_off()
+    cluster.wait(seconds=seconds)
+    leader = cluster.leader()
+    assert leader.output_of("leader job stop dump").splitlines() == [
+        "dump is stopped",
+        f"  the run of 2026-01-14T01:57:01Z on {node} was interrupted, and its rerun is cancelled",
+    ]
+    assert leader.output_of("leader job stop dump") == "dump is not running\n"
+    cluster.wait_until("02:01:10")
+    assert len(dump.starts) == 1
+    assert "it will not be repeated" in cluster.alerts.received[-1].text
+
+
+def test_stop_leaves_a_pending_late_start_and_names_clear(cluster):
+    """The launcher is installed only afterwards."""
+    cluster.start(guarded_crontab(dump=(57, RERUN)), ONE_NODE)
+    node = cluster.leader()
+    cluster.wait_until("01:56:40")
+    stop_services_until(cluster, "01:59:10")
+    cluster.wait_for(lambda: forecast(node, "dump"), within_s=180, step_s=10)
+    assert "may still start late: `leader job clear dump`" in node.output_of("leader job stop dump")
+    node.write_crontab(LAUNCHER_CRONTAB, "launcher")
+    cluster.wait_for(lambda: cluster.job("dump").starts, within_s=150)

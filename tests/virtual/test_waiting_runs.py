@@ -289,3 +289,16 @@ def test_long_queue_passes_its_lock_on_without_delay(cluster):
         node.begin(f"leader once job{number} --lock db -- work")
     cluster.wait(seconds=5)
     assert len(work.finished) == 20
+
+
+def test_stop_names_both_the_active_and_the_waiting_run(cluster):
+    """The waiting one does not take the freed lock."""
+    (sync,) = programs(cluster, sync=200)
+    cluster.start(guarded_crontab(sync=("*", "LEADER_OVERLAP=wait")), ONE_NODE)
+    cluster.wait_until("01:57:10")
+    assert cluster.leader().output_of("leader job stop sync").splitlines() == [
+        "sync is stopped",
+        "  the run of 2026-01-14T01:57:01Z on web1 was waiting",
+        "  the run of 2026-01-14T01:56:01Z on web1 was running",
+    ]
+    assert len(sync.starts) == 1

@@ -5,6 +5,7 @@ missed runs, drains and stops need no further rules. Its guard asks its own agen
 (`api/waiting.py`).
 
 Read `service.py` first. `rules.py` has the decisions that need only histories, and `parents.py` feeds them.
+`durations.py` keeps the waits out of a job's longest success.
 
 The wait cannot come before the claim: it would outlast the gap, and look like a hung cron.
 

@@ -19,7 +19,7 @@ from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.run_details import RunStage
-from leader.model.runs import JobKey
+from leader.model.runs import JobKey, find_parent_key
 from leader.model.stop_causes import StopCause
 
 UNKNOWN_TIMEOUT_NS = 2 * MINUTE_NS
@@ -122,14 +122,7 @@ class ParentWait:
         return self._history.crontabs.is_in_crontab(key) or key in self._history.jobs()
 
     def _find_job(self, name: str, election: str) -> JobKey:
-        """Return the job of this name, preferably in this election."""
-        # Crontabs come first, because a job that has moved to another election leaves its history behind.
-        for keys in (self._history.crontabs.job_keys(), self._history.jobs()):
-            if (name, election) in keys:
-                break
-            if others := [key for key in keys if key[0] == name]:
-                return min(others)
-        return name, election
+        return find_parent_key(name, election, self._history.crontabs.job_keys(), self._history.jobs())
 
     def _awaits_this_job(self, key: JobKey) -> bool:
         """Return whether a parent waits for this job, directly or through others.

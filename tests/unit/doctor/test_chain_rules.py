@@ -93,3 +93,44 @@ def test_only_an_older_node_that_can_lead_is_an_older_candidate():
         replace(ENTRY, node="observer", priorities={"default": 0}),
     )
     assert candidates_without_job_controls(cluster_data(ENTRY, *others)) == {"default": ["web-1"]}
+
+
+@pytest.mark.parametrize(
+    ("child", "parent", "delay"),
+    [
+        ("0 2 * * *", "5 2 * * *", "5m"),
+        ("0 2 * * *", "0 3 * * *", "1h"),
+        ("55 23 * * *", "@daily", "5m"),
+        ("0 * * * *", "5 * * * *", "5m"),
+        ("0 2 1 1 *", "1 2 1 1 *", "1m"),
+        ("0 2 * * *", "5 2 * * 1-5", "5m"),
+        ("0 2 * * *", "1 3 * * *", ""),
+        ("0 2 * * *", "0,5 2 * * *", ""),
+        ("0 2 * * *", "25 * * * *", ""),
+        ("4 2 * * *", "*/5 * * * *", ""),
+        ("* * * * *", "5 * * * *", ""),
+        ("0 * * * *", "5 2 * * *", ""),
+        ("0 2 * * *", "@reboot", ""),
+    ],
+)
+def test_parent_that_is_due_just_after_its_child_gets_a_warning(child, parent, delay):
+    """It must be due within an hour, and much sooner than it last was."""
+    found = findings(f"{child} LEADER_JOB=upload LEADER_NEEDS=dump job\n{parent} LEADER_JOB=dump job\n")
+    warnings = [it.what.partition(": ")[2] for it in found if it.code == "crontab-parent-later"]
+    assert warnings == ([f"upload needs dump, which is due {delay} after it"] if delay else [])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "leader is-leader && /srv/dump",
+        "LEADER_JOB=dump leader is-leader && job",
+        "leader is-leader && LEADER_JOB=dump job",
+    ],
+)
+def test_parent_under_is_leader_is_said_to_record_no_result(command):
+    """No `LEADER_JOB` would help."""
+    found = findings(line("upload", "LEADER_NEEDS=dump"), f"SHELL=/bin/sh\n0 2 * * * {command}\n")
+    (finding,) = (it for it in found if it.code == "crontab-parent-unknown")
+    assert finding.what.endswith("upload needs dump, whose guard is-leader records no result")
+    assert finding.remedy.endswith("leader once dump -- COMMAND")

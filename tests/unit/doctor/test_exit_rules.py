@@ -77,6 +77,29 @@ def test_similar_line_that_keeps_or_chooses_its_result_passes(text: str) -> None
     assert diagnose(text) == ""
 
 
+@pytest.mark.parametrize(
+    ("command", "hidden"),
+    [
+        ("renew; fine; notify", "renew, fine"),
+        ("cd /srv && renew && echo done; notify", "renew"),
+        ("{ renew; notify; } 2>&1", "renew"),
+        ("sh -c 'renew; notify'", "renew"),
+        ("renew || true; fine; notify", "fine"),
+        ("renew && fine && notify;", ""),
+        ("set -e; renew; notify", ""),
+        ("renew; code=$?; notify; exit $code", ""),
+        ("cd /srv; . ./env; notify", ""),
+    ],
+)
+def test_programs_before_a_semicolon_get_a_note(command: str, hidden: str) -> None:
+    """Only the last one's failure would be recorded."""
+    findings = check_text("stdin", f"{GUARDED}{command}\n", (), HOST)
+    notes = [
+        (it.severity, it.what.partition("code of ")[2]) for it in findings if it.code == "crontab-exit-code"
+    ]
+    assert notes == ([("info", hidden)] if hidden else [])
+
+
 def corrected_command(command: str) -> str:
     """Return the command that the doctor suggests instead, having checked that it needs no further fix."""
     corrected = check_text("stdin", f"{GUARDED}{command}\n", (), HOST)[0].remedy.partition(DAILY)[2]

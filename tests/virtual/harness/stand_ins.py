@@ -42,6 +42,7 @@ from tests.virtual.harness.process import block_on, current_process, sleep, wait
 from tests.virtual.harness.system import RealSubprocess
 
 DEFAULT_SOCKET = paths.choose_client_socket({})
+SCANNER_START_S = shell.PYTHON_START_S
 
 # The Redis servers' clock.
 
@@ -142,7 +143,7 @@ class _Scanner:
     def _scan(root: Path, descriptor: int) -> None:
         with socket.socket(fileno=descriptor) as connection:
             if request := connection.recv(65_536):
-                sleep(shell.PYTHON_START_S)
+                sleep(SCANNER_START_S)
                 connection.sendall(scan.scan(root, CrontabScanSettings(**json.loads(request))).encode())
 
     async def wait(self) -> None:
