@@ -108,20 +108,26 @@ class LateStartBatch:
         self._receiver = receiver
         self._detected = detected
         self._has_late_starts = expects_late_start
-        self._sent_ms = 0
-        """When the receiver last got such news, if that was within `MAX_HOLD_MINUTES`."""
+        # The times of the receiver's recent messages, by their content.
+        self._late_starts_ms, self._recoveries_ms, self._alarms_ms = set[int](), set[int](), set[int]()
 
     def observe(self, alert: Alert) -> None:
         """Note what the receiver knows of an alert. Call it with each one before `must_wait`."""
-        if alert.problem.kind not in OUTAGE_KINDS:
+        last, is_late_start = (
+            alert.deliveries.get(self._receiver),
+            alert.problem.kind == ProblemKind.LATE_START,
+        )
+        self._has_late_starts |= is_late_start and not alert.is_closed
+        if last is None or has_elapsed(MAX_HOLD_MINUTES, last.at_ms, self._state.now_ms):
             return
-        last, is_recent = alert.deliveries.get(self._receiver), False
-        # An alert that was closed silently still has the time of its alarm.
-        if last and last.is_final and last.at_ms >= alert.resolved_ms:
-            is_recent = not has_elapsed(MAX_HOLD_MINUTES, last.at_ms, self._state.now_ms)
-            self._sent_ms = max(self._sent_ms, last.at_ms if is_recent else 0)
-        if alert.problem.kind == ProblemKind.LATE_START and (is_recent or not alert.is_closed):
+        if is_late_start:
             self._has_late_starts = True
+            self._late_starts_ms.add(last.at_ms)
+        # An alert that was closed silently still has the time of its alarm.
+        elif not last.is_final or last.at_ms < alert.resolved_ms:
+            self._alarms_ms.add(last.at_ms)
+        elif alert.problem.kind in OUTAGE_KINDS:
+            self._recoveries_ms.add(last.at_ms)
 
     def must_wait(
         self, message: Sequence[Notification], expects_alarm: Callable[[], Steps[bool]]
@@ -129,8 +135,10 @@ class LateStartBatch:
         """Return whether a message that is due must be held back."""
         if not (message and self._has_late_starts and all(map(self._is_good_news, message))):
             return False
+        # An outage's alarm usually has a frequent job that has recovered already. That delays nothing.
+        sent_ms = max(self._late_starts_ms | (self._recoveries_ms - self._alarms_ms), default=0)
         # A run that was due after the last message belongs to another outage.
-        if all(lost_run_ms(self._state, entry.alert.problem) < self._sent_ms for entry in message):
+        if all(lost_run_ms(self._state, entry.alert.problem) < sent_ms for entry in message):
             return True
         since_ms = min(entry.alert.resolved_ms or entry.alert.raised_ms for entry in message)
         return not has_elapsed(MAX_HOLD_MINUTES, since_ms, self._state.now_ms) and (

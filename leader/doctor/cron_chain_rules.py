@@ -109,6 +109,10 @@ class _JobGraph:
         for job in jobs:
             self.lines.setdefault(job.key, []).append(job)
         self._first_by_name = {key[0]: key for key in sorted(self.lines, reverse=True)}
+        self.edges = {
+            key: [each for job in lines for each in self.parents(job)] for key, lines in self.lines.items()
+        }
+        """The parents of each job, from all its lines."""
 
     def parents(self, job: JobDefinition) -> list[JobKey]:
         """Return the parents that have a line. Like the agent, prefer those in the job's own election."""
@@ -117,7 +121,7 @@ class _JobGraph:
 
 
 def _cycles(graph: _JobGraph) -> Iterator[DoctorFinding]:
-    edges = {key: [each for job in jobs for each in graph.parents(job)] for key, jobs in graph.lines.items()}
+    edges = graph.edges
     while cycle := _find_cycle(edges):
         lines = [
             job for key, parent in pairwise(cycle) for job in graph.lines[key] if parent in graph.parents(job)
@@ -186,13 +190,14 @@ def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[
 
     parent_times = cache(lambda key: frozenset(map(times_of, graph.lines[key])))
     for job in jobs:
-        for key in graph.parents(job):
+        # Of two jobs that need each other, one must come first. The rule for cycles reports them.
+        for key in (key for key in graph.parents(job) if job.key not in graph.edges[key]):
             if delay_ms := find_delay_ms(times_of(job), parent_times(key), now_ms):
-                child, parent = job.key[0], key[0]
+                child, parent, delay = job.key[0], key[0], format_duration(delay_ms)
                 yield DoctorFinding(
                     WARNING,
                     "crontab-parent-later",
-                    f"{job.location}: {child} needs {parent}, which is due {format_duration(delay_ms)} after it",
+                    f"{job.location}: {child} needs {parent}, which is due {delay} after it",
                     f"it can start on the previous success of {parent}, without waiting for the new run",
                     f"schedule {child} at the time of {parent} or later, unless it needs the previous run",
                 )

@@ -80,7 +80,7 @@ def _describe_parent(
     if run is None:
         return NO_SUCCESS if parent.trimmed_ms else "had never run"
     if run.is_cancelled:
-        return "was cancelled"
+        return "was disabled" if state.disable_of(parent.key, child_run.wall_end_ms) else "was cancelled"
     if run.state == RunState.DONE and run.wall_end_ms < child_run.started_ms:
         return "had only an outdated success"
     return PARENT_OUTCOMES.get(run.state, NO_SUCCESS)

@@ -10,6 +10,7 @@ from tests.integration.long_leases import unstarted_cluster
 from tests.integration.test_route_permissions import GUEST, JOB_USER, post
 from tests.integration.test_socket_rights import READS, run_as_nobody
 from tests.support.agents import Node
+from tests.support.gated_jobs import stored_records
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import request, run_job, status_of
 from tests.support.polling import until
@@ -17,7 +18,7 @@ from tests.support.processes import running
 
 pytestmark = [pytest.mark.needs("root", "curl", "setpriv"), pytest.mark.xdist_group("job-owners")]
 
-OWN_JOBS = "mine", "held", "switched", "long", "borrowed", "shared"
+OWN_JOBS = "mine", "held", "switched", "long", "borrowed", "shared", "purge"
 CHANGES = "/v1/jobs/{}/disable", "/v1/jobs/{}/enable", "/v1/mute", "/v1/unmute"
 
 
@@ -52,7 +53,7 @@ def muted_by(node: Node, job: str) -> list[str]:
 
 
 @contextmanager
-def running_job(node: Node, job: str, uid: int) -> Iterator[subprocess.Popen]:
+def running_job(node: Node, job: str, uid: int, *options: str) -> Iterator[subprocess.Popen]:
     """Run a job as this user. Its command ends when its input is closed."""
     user = (
         f"--reuid={uid}",
@@ -61,7 +62,7 @@ def running_job(node: Node, job: str, uid: int) -> Iterator[subprocess.Popen]:
         f"--inh-caps={READS}",
         f"--ambient-caps={READS}",
     )
-    command = ["setpriv", *user, *node.command("once", job, "-c", "echo started; cat")]
+    command = ["setpriv", *user, *node.command("once", job, *options, "-c", "echo started; cat")]
     with running(
         command, env=node.base_environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as guard:
@@ -132,6 +133,19 @@ def test_owner_stops_their_run_only_on_its_node(nodes) -> None:
         assert run_as_nobody(leader, "job", "stop", "long").output == "long is stopped\n"
     status = status_of(leader, "long")
     assert (status["recent"], status["failure"]) == (["stopped"], None)
+
+
+def test_owner_is_told_to_cancel_a_rerun_with_clear(nodes) -> None:
+    """Afterwards there is nothing left to stop."""
+    leader, _ = nodes
+    with running_job(leader, "purge", JOB_USER, "--rerun=1h") as guard:
+        until(lambda: "purge:default:a" in stored_records(leader, "run-tickets"), "the setting is shared")
+        guard.terminate()
+        until(lambda: status_of(leader, "purge")["recent"] == ["interrupted"], "the run is interrupted")
+    refused = run_as_nobody(leader, "job", "stop", "purge")
+    assert (refused.code, "use `leader job clear purge`" in refused.stderr) == (1, True)
+    assert run_as_nobody(leader, "job", "clear", "purge").code == 0
+    assert run_as_nobody(leader, "job", "stop", "purge").output == "purge is not running\n"
 
 
 def test_owner_of_the_lines_cannot_stop_another_users_run(nodes) -> None:

@@ -77,7 +77,6 @@ FIELDS = {
     StallHistoryEntry: "kind at_ms duration_ms sentence",
     Mute: "job since_ms until_ms reason user",
     MuteChangeResult: "changed warning now_ms mutes older_nodes",
-    DoctorFinding: "severity code what why remedy",
     JobsConfig: "users on_trouble keep_output log_output",
     TlsConfig: "ca_file cert_file key_file pinned_file",
 }
@@ -118,6 +117,12 @@ def test_serialized_fields_keep_their_names(cls):
 def test_serialized_enums_keep_their_values(cls):
     """Released readers reject a value that they do not know."""
     assert [member.value for member in cls] == VALUES[cls].split()
+
+
+def test_doctors_finding_keeps_its_json_fields():
+    """Its other field is only for the terminal."""
+    finding = DoctorFinding(FindingSeverity.INFO, "", "", "", "")
+    assert list(finding.to_json()) == ["severity", "code", "what", "why", "remedy"]
 
 
 def test_released_kinds_of_problems_keep_their_names():

@@ -10,7 +10,7 @@ from tests.virtual.accidents.calls import guards
 from tests.virtual.accidents.chain_checker import ChainChecker, ChainRule
 from tests.virtual.accidents.chain_play import play_chain_row, repair_and_judge_reports
 from tests.virtual.accidents.chain_tables import CHAIN_ROWS
-from tests.virtual.accidents.chain_workload import CRONTAB, DAILY_JOBS, JOBS
+from tests.virtual.accidents.chain_workload import WORKLOAD
 from tests.virtual.accidents.summaries import misleading_summaries
 from tests.virtual.accidents.violations import Rule
 from tests.virtual.harness.mutants import matches_source, mutated
@@ -40,11 +40,10 @@ def test_accident_breaks_no_promise_of_chains_and_locks(cluster, row, timing):
     checker, reports = play_chain_row(cluster, row, timing)
     findings = checker.findings(row.cancelled)
     assert {finding.kind for finding in findings} == set(row.limits), findings
-    assert {job for job in DAILY_JOBS if not checker.successes(job)} == set(row.lost)
-    assert [guard.argv for guard in guards(cluster, JOBS) if guard.is_running] == []
+    assert {job for job in row.workload.times if not checker.successes(job)} == set(row.lost)
+    assert [guard.argv for guard in guards(cluster, row.workload.jobs) if guard.is_running] == []
     assert cluster.wall_ms() - checker.successes("index")[-1].at_ms < 2 * MINUTE_MS
-    violations = repair_and_judge_reports(cluster, row, reports)
-    assert sorted((it.rule, it.subject) for it in violations) == sorted(row.known_faults), violations
+    assert repair_and_judge_reports(cluster, row, reports) == []
     assert list(misleading_summaries(cluster.alerts.received)) == []
 
 
@@ -75,6 +74,27 @@ MUTANTS = {
         f"{WAITING}/service.py",
         " and self._silent_for_ns(node) >= self._max_absence_ns",
         "",
+    ),
+    "stopped_agent_loses_its_lock": (
+        ChainRule.LOCK_OVERLAP,
+        "stopped_holder:holding",
+        f"{WAITING}/service.py",
+        "if entry.ticket.is_held(clock.wall_ms()):",
+        "if False:",
+    ),
+    "rerun_does_not_wait_for_a_stopped_agent": (
+        ChainRule.REPEATED,
+        "stopped_holder:holding",
+        "leader/model/run_details.py",
+        "now_ms < self.held_until_ms",
+        "False",
+    ),
+    "parents_next_run_is_ignored": (
+        ChainRule.EARLY_START,
+        "staggered_parent:holding",
+        f"{WAITING}/parents.py",
+        "if not obstacles and (",
+        "if False and (",
     ),
     "earlier_success_counts": (
         ChainRule.EARLY_START,
@@ -155,8 +175,8 @@ def test_earlier_silence_does_not_excuse_a_mutant_that_repeats_a_run_too_soon(cl
     """The node is silent for 130 s before the dump begins, and for only 100 s while it runs."""
     _, _, *mutant = MUTANTS["rerun_does_not_wait_for_a_silent_node"]
     cluster.job("dump").duration_s = 200
-    cluster.start(CRONTAB.replace("57 1 ", "59 1 "), launcher=True)
-    checker, node = ChainChecker(cluster), cluster.followers()[0]
+    cluster.start(WORKLOAD.crontab.replace("57 1 ", "59 1 "), launcher=True)
+    checker, node = ChainChecker(cluster, WORKLOAD), cluster.followers()[0]
 
     def partition(seconds: int) -> None:
         node.cut_links()

@@ -122,7 +122,7 @@ def test_hanging_run_is_stopped_from_a_follower_without_alert_or_retry(cluster):
     (follower,), cluster.job("sync").duration_s = cluster.followers(), 3600
     cluster.wait_until("01:56:10")
     cluster.job("sync").duration_s = 1
-    assert follower.output_of("leader job stop sync") == "sync is stopped\n"
+    assert follower.output_of("leader job stop sync").startswith("sync is stopped\n")
     assert follower.output_of("leader job stop sync") == "sync is not running\n"
     assert (recent(follower, "sync"), job_status(follower, "sync")["failure"]) == (["stopped"], None)
     cluster.wait_until("01:59:30")

@@ -104,7 +104,7 @@ def test_stop_cancels_a_pending_rerun_and_says_so(cluster, seconds):
     leader = cluster.leader()
     assert leader.output_of("leader job stop dump").splitlines() == [
         "dump is stopped",
-        f"  the run of 2026-01-14T01:57:01Z on {node} was interrupted, and its rerun is cancelled",
+        f"leader: the run of 2026-01-14T01:57:01Z on {node} was interrupted, and its rerun is cancelled",
     ]
     assert leader.output_of("leader job stop dump") == "dump is not running\n"
     cluster.wait_until("02:01:10")

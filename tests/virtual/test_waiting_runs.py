@@ -298,7 +298,7 @@ def test_stop_names_both_the_active_and_the_waiting_run(cluster):
     cluster.wait_until("01:57:10")
     assert cluster.leader().output_of("leader job stop sync").splitlines() == [
         "sync is stopped",
-        "  the run of 2026-01-14T01:57:01Z on web1 was waiting",
-        "  the run of 2026-01-14T01:56:01Z on web1 was running",
+        "leader: the run of 2026-01-14T01:57:01Z on web1 was waiting",
+        "leader: the run of 2026-01-14T01:56:01Z on web1 was running",
     ]
     assert len(sync.starts) == 1

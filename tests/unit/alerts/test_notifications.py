@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.alerts.clauses import with_ending
 from leader.alerts.messages import (
     AlertMessage,
     build_message,
@@ -21,6 +22,7 @@ from leader.model.cluster_state import DeliveryFailure
 from leader.problems.model import AlertResolution, Problem
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
+from tests.unit.problems.safeguard_examples import healthy_state
 
 FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", command="leader job logs pay")
 
@@ -34,7 +36,8 @@ def test_failure_line_names_crontab_line_and_logs_command() -> None:
 @pytest.mark.parametrize("resolution", AlertResolution)
 def test_only_success_is_described_as_recovery(resolution: AlertResolution) -> None:
     """A cleared or removed job may still be broken."""
-    line = format_line(Notification(Alert(FAILED, 0, resolution=resolution), False, True))
+    notification = Notification(Alert(FAILED, 0, resolution=resolution), False, True)
+    line = format_line(with_ending(healthy_state(), notification))
     assert ("recovered" in line) == (resolution is AlertResolution.RECOVERED)
 
 

@@ -473,8 +473,8 @@ CASES = [
     ),
     Case(
         "guard-ends",
-        EVERY + "leader once a -c 'cd /srv && job' && curl 'x'; job2\n",
-        EVERY + "leader once a -c 'cd /srv && job && curl x; job2'\n",
+        EVERY + "leader once a -c 'cd /srv && job' && curl 'x' && job2\n",
+        EVERY + "leader once a -c 'cd /srv && job && curl x && job2'\n",
     ),
     Case("every-node", ONCE + "@reboot job\n", ONCE + "@daily job\n"),
     Case(

@@ -80,5 +80,6 @@ async def test_stop_reaches_only_the_run_of_the_chosen_election(service, monkeyp
     namesake = replace(chosen, election="other", nonce="namesake")
     service.history.record(namesake, DEFAULT_GAP_MS)
     jobs = [job for job in service.jobs_named(KEY[0]) if job.election == chosen.election]
-    assert "no majority" in await service.stop(jobs, PEER)
+    (stopped,), warning = await service.stop(jobs, PEER)
+    assert (stopped.id, "no majority" in warning) == (chosen.nonce, True)
     assert [run for run in (chosen, namesake) if service.run_control.is_stop_requested(run)] == [chosen]

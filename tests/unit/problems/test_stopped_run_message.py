@@ -7,7 +7,8 @@ import pytest
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.run_details import RunDetails
 from leader.model.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
-from leader.problems.job_problems import STOP_EXPLANATIONS, UNSTARTED_CAUSES, failure_problem
+from leader.problems.job_problems import STOP_EXPLANATIONS, failure_problem
+from leader.problems.unstarted_runs import UNSTARTED_CAUSES
 from tests.unit.problems.safeguard_examples import healthy_state
 
 

@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from leader.alerts.clauses import with_ending
 from leader.alerts.messages import format_line
+from leader.alerts.notification_policy import Alert, Notification
 from leader.alerts.resolution import find_resolution
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.model.gap import late_nonce_prefix
@@ -12,6 +14,7 @@ from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import LateRunForecast
 from leader.model.run_details import RunDetails, RunStage, RunTicket
 from leader.problems.job_problems import failure_problem, late_start_event
+from leader.problems.model import AlertResolution
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 from tests.unit.problems.safeguard_examples import with_lines
 
@@ -35,11 +38,11 @@ def state_with(cause="", **ticket):
 @pytest.mark.parametrize(
     ("cause", "blocker", "reason"),
     [
-        ("dependency", "dump", "dump had not succeeded"),
-        ("dependency", "dmup", "it needs the unknown job dmup"),
-        ("dependency", "upload", "its LEADER_NEEDS names the job itself"),
-        ("dependency", "", "a job of its LEADER_NEEDS had not succeeded"),
-        ("wait-refused", "", "the agent could not let it wait for its turn"),
+        ("dependency", "dump", "dump had never run"),
+        ("dependency", "dmup", "the job dmup is unknown"),
+        ("dependency", "upload", "upload needs itself"),
+        ("dependency", "", "a job of LEADER_NEEDS had not succeeded in time"),
+        ("wait-refused", "", "the agent could not let the run wait for its turn"),
     ],
 )
 def test_stopped_wait_says_why_the_command_did_not_start(cause, blocker, reason):
@@ -48,6 +51,39 @@ def test_stopped_wait_says_why_the_command_did_not_start(cause, blocker, reason)
         state_with(cause, blocker=blocker), JobHistory(KEY), FIRST._replace(state="stopped")
     )
     assert problem.message == f"upload was not started on a because {reason}"
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [
+        ({"state": "missed"}, "had missed its run"),
+        ({"state": "interrupted"}, "was interrupted"),
+        ({"state": "stopped", "code": 125}, "was cancelled"),
+        ({"state": "done", "tick_ms": TICK_MS - HOUR_MS}, "had only an outdated success"),
+        ({"state": "done", "duration_ms": HOUR_MS}, "had not succeeded in time"),
+    ],
+)
+def test_stopped_wait_names_the_state_that_its_parent_had(changes, words):
+    """The parent's later success does not change that."""
+    later = JobHistoryEntry("later", "done", "a", 1, STATE.now_ms, STATE.now_ms)
+    parent = JobHistory(("dump", "default"), (later, FIRST._replace(**changes)))
+    state = replace(
+        state_with(blocker="dump"),
+        jobs={parent.key: parent},
+        run_details=lambda key, _nonce: RunDetails("", stop_cause="dependency" if key == KEY else ""),
+    )
+    assert failure_problem(state, JobHistory(KEY), FIRST._replace(state="stopped")).label == f"dump {words}"
+
+
+@pytest.mark.parametrize("kind", ["missed", "interrupted"])
+@pytest.mark.parametrize("run_state", ["running", "done"])
+def test_run_that_turns_up_has_recovered_only_once_it_has_succeeded(kind, run_state):
+    """A miss has another ID than the start that refutes it."""
+    lost = FIRST._replace(state=kind, nonce="miss" if kind == "missed" else FIRST.nonce)
+    alert = Alert(failure_problem(STATE, JobHistory(KEY), lost), 0, resolution=AlertResolution.RECOVERED)
+    state = replace(STATE, jobs={KEY: JobHistory(KEY, (FIRST._replace(state=run_state),))})
+    ending = with_ending(state, Notification(alert, reports_problem=False, is_final=True)).ending
+    assert ending == ("has recovered" if run_state == "done" else f"was not {kind} after all")
 
 
 def test_interrupted_wait_says_that_the_command_had_not_started():

@@ -13,18 +13,16 @@ Every exception is a hole in a promise, so it quotes its line of `promises.md`.
 from collections import defaultdict
 from collections.abc import Iterator
 from enum import StrEnum
-from itertools import combinations
+from itertools import combinations, product
 from typing import NamedTuple
 
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.calls import guard_calls
 from tests.virtual.accidents.chain_workload import (
-    DAILY_JOBS,
-    JOBS,
     LOCK_HOLDERS,
-    PARENTS,
     REPEATABLE_JOBS,
     SLOW_AFTER_MS,
+    ChainWorkload,
 )
 from tests.virtual.accidents.notifications import AlarmLog
 from tests.virtual.harness.shell import Start
@@ -66,13 +64,17 @@ class Finding(NamedTuple):
 class ChainChecker:
     """Watches a cluster. Call `observe` after each change to a machine, and `findings` at the end."""
 
-    def __init__(self, cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster, workload: ChainWorkload) -> None:
+        self._cluster, self._workload = cluster, workload
         self._began_ms = cluster.wall_ms()
         self._connected_nodes: list[tuple[int, set[str]]] = []
 
     def observe(self) -> None:
-        nodes = {machine.name for machine in self._cluster.machines if _is_connected(machine)}
+        nodes = {
+            machine.name
+            for machine in self._cluster.machines
+            if _is_connected(machine) or _is_stopped(machine)
+        }
         self._connected_nodes.append((self._cluster.wall_ms(), nodes))
 
     def findings(self, cancelled_jobs: tuple[str, ...] = ()) -> list[Finding]:
@@ -123,13 +125,13 @@ class ChainChecker:
                 yield Finding(kind, _describe(first, second))
 
     def _early_starts(self) -> Iterator[Finding]:
-        for job, parent in PARENTS.items():
-            for start in self._starts(job):
+        for job, parents in self._workload.parents.items():
+            for start, parent in product(self._starts(job), parents):
                 if not any(success.process.ended_ms <= start.at_ms for success in self.successes(parent)):
                     yield Finding(ChainRule.EARLY_START, _describe(start))
 
     def _unreported_waits(self) -> Iterator[Finding]:
-        for job in JOBS:
+        for job in self._workload.jobs:
             for call in guard_calls(self._cluster, job):
                 called_ms = call.guard.started_ms
                 deadline_ms = called_ms + MAX_UNREPORTED_WAIT_MS
@@ -139,16 +141,16 @@ class ChainChecker:
 
     def _unreported_losses(self, cancelled_jobs: tuple[str, ...]) -> Iterator[Finding]:
         """Yield the lost runs without an open alarm. An alarm about a slow run reports no loss."""
-        reported = AlarmLog(self._cluster.alerts.received, JOBS).open_jobs
-        for job in DAILY_JOBS:
+        reported = AlarmLog(self._cluster.alerts.received, self._workload.jobs).open_jobs
+        for job in self._workload.times:
             if not (self.successes(job) or job in cancelled_jobs or job in reported):
                 yield Finding(ChainRule.UNREPORTED_LOSS, job)
 
     def _repeated_runs(self) -> Iterator[Finding]:
         starts_by_run = defaultdict(list)
-        for job in JOBS:
+        for job in self._workload.jobs:
             for start in self._starts(job):
-                starts_by_run[job, "" if job in DAILY_JOBS else start.tick].append(start)
+                starts_by_run[job, "" if job in self._workload.times else start.tick].append(start)
         for (job, _tick), starts in starts_by_run.items():
             if len(starts) > 1 and (kind := self._judge_repetition(job, *starts)):
                 yield Finding(kind, _describe(*starts))
@@ -173,6 +175,11 @@ def _is_connected(machine) -> bool:
     servers = machine.cluster.servers
     usable = [server for server in servers if machine.reaches(server) and server.accepts_clients]
     return machine.is_agent_responsive and 2 * len(usable) > len(servers)
+
+
+def _is_stopped(machine) -> bool:
+    """Return whether a machine runs without its agent, after a clean stop. That silence excuses nothing."""
+    return machine.is_on and not machine.agent.is_running and machine.agent.result == 0
 
 
 def _describe(*starts: Start) -> str:

@@ -1,11 +1,16 @@
 """Play a row of `chain_tables.py` on a cluster, while both checkers watch."""
 
+from itertools import chain
+
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.calls import guards
 from tests.virtual.accidents.chain_checker import ChainChecker
 from tests.virtual.accidents.chain_reports import ChainReportChecker
 from tests.virtual.accidents.chain_tables import STRIKE_TIMES, ChainRow
-from tests.virtual.accidents.chain_workload import CRONTAB, DAILY_JOBS, DURATIONS_S, PARENTS
+from tests.virtual.accidents.chain_workload import (
+    DEFAULT_DURATION_S,
+    DURATIONS_S,
+)
 from tests.virtual.accidents.checker import remaining_problems
 from tests.virtual.accidents.play import end_lasting_warnings
 from tests.virtual.accidents.violations import Violation
@@ -19,12 +24,13 @@ MAX_RECOVERY_MINUTES = 5
 
 def play_chain_row(cluster, row: ChainRow, timing: str) -> tuple[ChainChecker, ChainReportChecker]:
     """Play a row, and wait until the jobs have come to rest."""
-    cluster.start(CRONTAB, launcher=True)
-    for parent in PARENTS.values():  # these successes stand for yesterday's
+    cluster.start(row.workload.crontab, launcher=True)
+    for parent in chain(*row.workload.parents.values()):  # these successes stand for yesterday's
         cluster.leader().output_of(f"leader job run {parent}")
-    for job, duration_s in DURATIONS_S.items():
-        cluster.job(job).duration_s = duration_s
-    checker, reports = ChainChecker(cluster), ChainReportChecker(cluster, row.cancelled)
+    for job in row.workload.jobs:
+        cluster.job(job).duration_s = DURATIONS_S.get(job, DEFAULT_DURATION_S)
+    checker = ChainChecker(cluster, row.workload)
+    reports = ChainReportChecker(cluster, row.workload, row.cancelled)
     dump = cluster.job("dump")
     dump.duration_s, dump.exit_code = row.dump_s, row.dump_exit_code
     cluster.wait_until(STRIKE_TIMES[timing])
@@ -38,7 +44,7 @@ def play_chain_row(cluster, row: ChainRow, timing: str) -> tuple[ChainChecker, C
         cluster.wait(seconds=(until_ms - cluster.wall_ms()) / SECOND_MS)
     checker.observe()
     reports.faults.observe()
-    _wait_for_rest(cluster, reports)
+    _wait_for_rest(cluster, row, reports)
     return checker, reports
 
 
@@ -56,12 +62,12 @@ def repair_and_judge_reports(cluster, row: ChainRow, reports: ChainReportChecker
     return [*violations, *remaining_problems(cluster)]
 
 
-def _wait_for_rest(cluster, reports: ChainReportChecker) -> None:
+def _wait_for_rest(cluster, row: ChainRow, reports: ChainReportChecker) -> None:
     """Wait until no daily job was active for 100 s, which is time for a further late start or an alert."""
     repaired_ms = cluster.wall_ms()
     for _ in range(MAX_AFTERMATH_MINUTES):
         _wait_and_inspect(cluster, reports)
-        active_ms = max(repaired_ms, *(guard.ended_ms for guard in guards(cluster, DAILY_JOBS)))
+        active_ms = max(repaired_ms, *(guard.ended_ms for guard in guards(cluster, row.workload.times)))
         if cluster.wall_ms() - active_ms > 100 * SECOND_MS:
             return
 

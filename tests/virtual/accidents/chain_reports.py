@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from leader.base.durations import MILLISECOND_NS, SECOND_MS
 from tests.virtual.accidents.calls import guard_calls
 from tests.virtual.accidents.chain_truth import untrue_job_statements
-from tests.virtual.accidents.chain_workload import DAILY_JOBS, DAILY_TIME, JOBS, SLOW_AFTER_MS
+from tests.virtual.accidents.chain_workload import SLOW_AFTER_MS, ChainWorkload
 from tests.virtual.accidents.checker import MISSED_DELAY_MS
 from tests.virtual.accidents.displays import DisplayChecker
 from tests.virtual.accidents.faults import FaultLog
@@ -20,9 +20,9 @@ MAX_UNLISTED_WAIT_MS = SLOW_AFTER_MS + 30 * SECOND_MS
 class ChainReportChecker:
     """Watches a cluster. Call `inspect_displays` once a minute, and `violations` at the end."""
 
-    def __init__(self, cluster, cancelled_jobs: tuple[str, ...]) -> None:
-        self._cluster = cluster
-        self._wanted_jobs = [job for job in JOBS if job not in cancelled_jobs]
+    def __init__(self, cluster, workload: ChainWorkload, cancelled_jobs: tuple[str, ...]) -> None:
+        self._cluster, self._workload = cluster, workload
+        self._wanted_jobs = [job for job in self._workload.jobs if job not in cancelled_jobs]
         self._displays = DisplayChecker(cluster)
         self.faults = FaultLog(cluster)
 
@@ -34,12 +34,12 @@ class ChainReportChecker:
     def _is_stopped(self, job: str) -> bool:
         """Return whether a job has waited for too long, or its daily run is overdue and not under way."""
         now_ms = self._cluster.wall_ms()
-        if job in DAILY_JOBS and self._has_succeeded(job):
+        if job in self._workload.times and self._has_succeeded(job):
             return False
         if active := [call for call in guard_calls(self._cluster, job) if call.guard.is_running]:
             return all(not it.start and now_ms - it.guard.started_ms > MAX_UNLISTED_WAIT_MS for it in active)
-        due_ms = self._cluster.wall_ns_at(DAILY_TIME) // MILLISECOND_NS
-        return job in DAILY_JOBS and now_ms - due_ms > MISSED_DELAY_MS
+        time = self._workload.times.get(job)
+        return bool(time) and now_ms - self._cluster.wall_ns_at(time) // MILLISECOND_NS > MISSED_DELAY_MS
 
     def jobs_with_lost_runs(self) -> list[str]:
         """Return the jobs that never succeeded, or had a run that was killed or reported as missed."""
@@ -60,7 +60,7 @@ class ChainReportChecker:
 
     def missing_recoveries(self) -> list[str]:
         """Return the open alarms whose problem has ended, given that the jobs have come to rest."""
-        alarms = AlarmLog(self._cluster.alerts.received, JOBS)
+        alarms = AlarmLog(self._cluster.alerts.received, self._workload.jobs)
         slow = (f"{job} is slow" for job in alarms.slow_jobs)
         return sorted([*alarms.open_alarms, *slow, *filter(self._has_succeeded, alarms.open_jobs)])
 
@@ -69,11 +69,17 @@ class ChainReportChecker:
         cluster, received = self._cluster, self._cluster.alerts.received
         yield from self._displays.violations
         yield from (Violation(Rule.NO_RECOVERY, alarm) for alarm in self.missing_recoveries())
-        yield from (Violation(Rule.EXTRA_RECOVERY, it) for it in AlarmLog(received, JOBS).extra_recoveries)
-        yield from untrue_job_statements(cluster, self.faults)
-        truth = NotificationChecker(cluster, self.faults, other_jobs=JOBS)
+        yield from (
+            Violation(Rule.EXTRA_RECOVERY, it)
+            for it in AlarmLog(received, self._workload.jobs).extra_recoveries
+        )
+        yield from untrue_job_statements(cluster, self._workload, self.faults)
+        truth = NotificationChecker(cluster, self.faults, other_jobs=self._workload.jobs)
         yield from (Violation(Rule.FALSE_ALARM, line) for line, _ in truth.false_alarms())
         yield from (Violation(Rule.EARLY_RECOVERY, line) for line, _ in truth.early_recoveries())
         if len(received) > max_notifications:
             yield Violation(Rule.TOO_MANY_NOTIFICATIONS, f"{len(received)} instead of {max_notifications}")
-        yield from (Violation(Rule.WRONG_RUN_LOG, it) for it in run_log_faults(cluster, self.faults, JOBS))
+        yield from (
+            Violation(Rule.WRONG_RUN_LOG, it)
+            for it in run_log_faults(cluster, self.faults, self._workload.jobs)
+        )

@@ -9,8 +9,7 @@ from dataclasses import dataclass
 
 from tests.virtual.accidents.calls import guards
 from tests.virtual.accidents.chain_checker import ChainLimit
-from tests.virtual.accidents.chain_workload import DURATIONS_S, JOBS
-from tests.virtual.accidents.violations import Rule
+from tests.virtual.accidents.chain_workload import DURATIONS_S, WORKLOAD, ChainWorkload
 
 STRIKE_TIMES = {
     "before": "01:55:50",  # no job has been due yet
@@ -23,14 +22,8 @@ SHORT_S, MEDIUM_S, LONG_S = 22, 100, 210
 HANG_S = 380
 NOT_REPEATED = ("notify", "billing")
 CHAIN = ("dump", "upload", "notify")
-
-# Known faults of the product. When one is fixed, its rows fail until it is removed here.
-WAITING_RUN_IS_CALLED_RUNNING = ((Rule.FALSE_ALARM, "upload may still be running"),)
-"""An alert says both that a silent node's command had not started, and that it may still be running."""
-ACTIVE_RUN_IS_CALLED_RECOVERED = tuple((Rule.EARLY_RECOVERY, f"{job} has recovered") for job in CHAIN)
-"""When a silent node returns, its runs are reported as recovered, although they still run or wait."""
-STOP_IS_CALLED_A_CLEAR = ((Rule.FALSE_ALARM, "dump was cleared"),)
-"""After `leader job stop`, the alert about a slow run ends with "was cleared by an operator"."""
+LATER_CHILDREN = WORKLOAD.with_times(upload="02:00", notify="02:00")
+LATE_JOBS = {f"export{minute}": f"02:{minute:02}" for minute in range(12)}
 
 
 @dataclass(frozen=True)
@@ -49,8 +42,7 @@ class ChainRow:
     limits: tuple[ChainLimit, ...] = ()
     """The exceptions that it demonstrates. It may need no other."""
     max_notifications: int = 0
-    known_faults: tuple[tuple[Rule, str], ...] = ()
-    """The rule and subject of each violation that a fault of the product causes. Exactly these must occur."""
+    workload: ChainWorkload = WORKLOAD
 
 
 CHAIN_ROWS: dict[str, ChainRow] = {}
@@ -64,9 +56,7 @@ def chain_row(*timings: str, **fields):
 # Machines that go down.
 
 
-@chain_row(
-    "holding", "queued", lost=NOT_REPEATED, max_notifications=5, known_faults=WAITING_RUN_IS_CALLED_RUNNING
-)
+@chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=5)
 def killed_leader(_cluster, leader):
     """It stays off until the jobs have come to rest."""
     leader.power_off()
@@ -76,13 +66,33 @@ def killed_leader(_cluster, leader):
 @chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=2)
 def rebooted_leader(cluster, leader):
     """Nobody drains it, so its guards get SIGTERM."""
-    for guard in guards(cluster, JOBS):
+    for guard in guards(cluster, WORKLOAD.jobs):
         if guard in leader.processes:
             guard.signal(signal.SIGTERM)
     yield 1
     leader.shut_down()
     yield SHORT_S
     leader.boot()
+
+
+@chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=5)
+def powered_off_leader(cluster, leader):
+    """Its agent stops before its commands die. The lock and the rerun must not wait for it."""
+    leader.shut_down()
+    yield LONG_S
+    assert len(cluster.job("dump").starts) == 3  # with yesterday's
+
+
+@chain_row("releasing", workload=WORKLOAD.with_times(**LATE_JOBS), max_notifications=3)
+def many_late_runs(cluster, _leader):
+    """All machines are off while twelve jobs are due. Their late runs then take 24 minutes."""
+    yield 60
+    for machine in cluster.machines:
+        machine.power_off()
+    yield 13 * 60
+    for machine in cluster.machines:
+        machine.boot()
+    yield 34 * 60
 
 
 @chain_row("holding", lost=(*CHAIN, "billing"), max_notifications=1)
@@ -142,38 +152,19 @@ def short_partition(_cluster, leader):
     return _partition(leader, SHORT_S)
 
 
-@chain_row(
-    "holding",
-    dump_s=260,
-    limits=(ChainLimit.LOST_LOCK,),
-    max_notifications=6,
-    known_faults=(*WAITING_RUN_IS_CALLED_RUNNING, *ACTIVE_RUN_IS_CALLED_RECOVERED),
-)
+@chain_row("holding", dump_s=260, limits=(ChainLimit.LOST_LOCK,), max_notifications=6)
 def medium_partition(_cluster, leader):
     """It loses its lock, and has it again when `index` is next due."""
     return _partition(leader, MEDIUM_S)
 
 
-@chain_row(
-    "holding",
-    "queued",
-    dump_s=300,
-    limits=tuple(ChainLimit),
-    max_notifications=6,
-    known_faults=WAITING_RUN_IS_CALLED_RUNNING,
-)
+@chain_row("holding", "queued", dump_s=300, limits=tuple(ChainLimit), max_notifications=6)
 def long_partition(_cluster, leader):
     """The dump gets a second copy. The runs that were only waiting must not start twice."""
     return _partition(leader, LONG_S)
 
 
-@chain_row(
-    "queued",
-    dump_s=850,
-    limits=tuple(ChainLimit),
-    max_notifications=7,
-    known_faults=WAITING_RUN_IS_CALLED_RUNNING,
-)
+@chain_row("queued", dump_s=850, limits=tuple(ChainLimit), max_notifications=7)
 def return_of_a_lost_holder(_cluster, leader):
     """The others end its tickets after ten minutes. Its dump outlasts that, and must regain the lock."""
     return _partition(leader, 690)
@@ -185,9 +176,7 @@ def briefly_frozen_agent(_cluster, leader):
     return _freeze([leader.agent], SHORT_S)
 
 
-@chain_row(
-    "queued", limits=tuple(ChainLimit), max_notifications=4, known_faults=WAITING_RUN_IS_CALLED_RUNNING
-)
+@chain_row("queued", limits=tuple(ChainLimit), max_notifications=4)
 def frozen_leader(_cluster, leader):
     """Its agent, guards and commands all stand still. Cron is restarted, as the manual says."""
     leader.cron.stop()
@@ -212,6 +201,14 @@ def restarted_agents(cluster, leader):
     for machine in (leader, *cluster.followers()):
         machine.restart_agent()
         yield 10
+
+
+@chain_row("holding", "queued", dump_s=400, max_notifications=6)
+def stopped_holder(_cluster, leader):
+    """Its agent is stopped for longer than a lock and a rerun wait for a crashed one."""
+    leader.stop_agent()
+    yield LONG_S
+    leader.start_agent()
 
 
 @chain_row("holding", "queued")
@@ -261,20 +258,29 @@ def redis_data_loss(cluster, leader):
 # Jobs.
 
 
+@chain_row(
+    "holding", workload=WORKLOAD.with_times(billing="01:58").with_parents(notify=("upload", "billing"))
+)
+def staggered_parent(_cluster, leader):
+    """`billing` is due a minute after its child. It is still running, on another node, when `upload` ends."""
+    leader.output_of("leader step-down")
+    yield MEDIUM_S
+
+
+@chain_row("queued", "releasing", workload=LATER_CHILDREN)
+def moved_parent(cluster, _leader):
+    """A deploy moves the dump to a later time, which has passed too."""
+    cluster.write_crontab(LATER_CHILDREN.with_times(dump="01:58").crontab)
+    yield LONG_S
+
+
 @chain_row("holding", dump_exit_code=3, lost=CHAIN, max_notifications=1)
 def failed_parent(_cluster, _leader):
     """A failure is not repeated."""
     yield MEDIUM_S
 
 
-@chain_row(
-    "holding",
-    dump_s=86_400,
-    lost=CHAIN,
-    max_notifications=3,
-    cancelled=("dump",),
-    known_faults=STOP_IS_CALLED_A_CLEAR,
-)
+@chain_row("holding", dump_s=86_400, lost=CHAIN, max_notifications=3, cancelled=("dump",))
 def hung_parent(_cluster, leader):
     """The next leader has to report the waits. Then an operator stops the dump."""
     leader.output_of("leader step-down")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from leader.base.durations import MINUTE_MS
 from tests.virtual.accidents.calls import GuardCall, guard_calls
-from tests.virtual.accidents.chain_workload import JOBS, LOCK_HOLDERS, PARENTS, SLOW_AFTER_MS, is_due
+from tests.virtual.accidents.chain_workload import LOCK_HOLDERS, SLOW_AFTER_MS, ChainWorkload
 from tests.virtual.accidents.faults import FaultLog
 from tests.virtual.accidents.notifications import ALERT_DELAY_MS, SLOW_RUN, reported_time_ms
 from tests.virtual.accidents.run_logs import RESULT_DELAY_MS
@@ -18,8 +18,10 @@ from tests.virtual.accidents.violations import Rule, Violation
 class JobAlarmFacts:
     """What had happened to the run of an alarm when a line about it was sent, such as its recovery."""
 
-    def __init__(self, cluster, faults: FaultLog, job: str, alarm: str, sent_ms: int) -> None:
-        self._cluster, self._faults, self._job = cluster, faults, job
+    def __init__(
+        self, cluster, workload: ChainWorkload, faults: FaultLog, job: str, alarm: str, sent_ms: int
+    ) -> None:
+        self._cluster, self._workload, self._faults, self._job = cluster, workload, faults, job
         self._run_ms, self._sent_ms = reported_time_ms(alarm), sent_ms
         self._node = next(iter(re.findall(r" on (web\d)", alarm)), "")
         self._calls = [it for it in guard_calls(cluster, job) if it.guard.started_ms <= sent_ms]
@@ -57,12 +59,26 @@ class JobAlarmFacts:
     def was_missed(self) -> bool:
         minute = self._run_ms // MINUTE_MS
         has_started = any(it.start and it.guard.started_ms // MINUTE_MS == minute for it in self._calls)
-        return is_due(self._job, minute) and not has_started
+        return self._workload.is_due(self._job, minute) and not has_started
 
-    def was_stopped_by_parent(self, parent: str) -> bool:
-        has_succeeded = any(it.succeeded_ms <= self._run_ms for it in guard_calls(self._cluster, parent))
+    def was_stopped_by_parent(self, parent: str, state: str) -> bool:
+        calls = [it for it in guard_calls(self._cluster, parent) if it.guard.started_ms <= self._sent_ms]
+        has_state = {
+            "had failed": any(it.start and it.start.exit_code for it in calls),
+            "was interrupted": any(it.was_interrupted for it in calls),
+            "was stopped": self._has_operator_run("stop", parent),
+            "was disabled": self._has_operator_run("disable", parent),
+            "was cancelled": self._has_operator_run("disable", parent),
+        }.get(state, False)
+        has_succeeded = any(it.succeeded_ms <= self._run_ms for it in calls)
         has_given_up = any(not it.start for it in self._ended_calls())
-        return parent == PARENTS.get(self._job) and has_given_up and not has_succeeded
+        return (
+            parent in self._workload.ancestors(self._job) and has_state and has_given_up and not has_succeeded
+        )
+
+    def has_started_late(self, minutes: str) -> bool:
+        starts = (it.start for it in self._calls_on_node() if it.start)
+        return any(round((it.at_ms - it.tick_ms) / MINUTE_MS) == int(minutes) for it in starts)
 
     def was_interrupted(self) -> bool:
         return any(self._interrupted_calls())
@@ -81,7 +97,9 @@ class JobAlarmFacts:
         return any(it.start and it.start.at_ms <= self._sent_ms for it in self._slow_calls())
 
     def was_slow_while_waiting(self, awaited: str) -> bool:
-        can_block = awaited == PARENTS.get(self._job) or {awaited, self._job} <= set(LOCK_HOLDERS)
+        can_block = awaited in self._workload.parents.get(self._job, ()) or {awaited, self._job} <= set(
+            LOCK_HOLDERS
+        )
         return can_block and any(it.waited_until_ms > self._run_ms for it in self._slow_calls())
 
     # Recoveries.
@@ -94,35 +112,50 @@ class JobAlarmFacts:
     def has_slow_run_ended(self) -> bool:
         return any(it.guard.ended_ms <= self._sent_ms for it in self._slow_calls())
 
+    def has_continued(self) -> bool:
+        return any(it.guard.ended_ms > self._sent_ms - RESULT_DELAY_MS for it in self._calls_on_node())
+
     def was_cleared(self) -> bool:
-        command, processes = ["leader", "job", "clear", self._job], self._cluster.loop.processes.values()
+        return self._has_operator_run("clear", self._job)
+
+    def was_stopped(self) -> bool:
+        return self._has_operator_run("stop", self._job)
+
+    def _has_operator_run(self, action: str, job: str) -> bool:
+        command, processes = ["leader", "job", action, job], self._cluster.loop.processes.values()
         return any(it.argv == command and it.started_ms <= self._sent_ms for it in processes)
 
 
 STATEMENTS = {
     r"failed on \w+ with exit code (\d+)": (Rule.FALSE_ALARM, JobAlarmFacts.has_failed),
     "was missed": (Rule.FALSE_ALARM, JobAlarmFacts.was_missed),
-    r"was not started on \w+ because (\w+) had not": (Rule.FALSE_ALARM, JobAlarmFacts.was_stopped_by_parent),
-    "was interrupted": (Rule.FALSE_ALARM, JobAlarmFacts.was_interrupted),
-    "had not started": (Rule.FALSE_ALARM, JobAlarmFacts.was_interrupted_while_waiting),
+    r"was not started on \w+ because (\w+) (.+?) at ": (
+        Rule.FALSE_ALARM,
+        JobAlarmFacts.was_stopped_by_parent,
+    ),
+    r"missed its scheduled run, and started (\d+)m late": (Rule.FALSE_ALARM, JobAlarmFacts.has_started_late),
+    "was interrupted on": (Rule.FALSE_ALARM, JobAlarmFacts.was_interrupted),
+    "had not started|may still start": (Rule.FALSE_ALARM, JobAlarmFacts.was_interrupted_while_waiting),
     "may still be running": (Rule.FALSE_ALARM, JobAlarmFacts.was_interrupted_while_running),
     r"is being repeated on (\w+)": (Rule.FALSE_ALARM, JobAlarmFacts.is_repeated_on),
     r"is slow on \w+: still running": (Rule.FALSE_ALARM, JobAlarmFacts.was_slow_while_running),
     r"is slow on \w+: still waiting for (\w+)": (Rule.FALSE_ALARM, JobAlarmFacts.was_slow_while_waiting),
     "was cleared": (Rule.FALSE_ALARM, JobAlarmFacts.was_cleared),
+    "was stopped by an operator": (Rule.FALSE_ALARM, JobAlarmFacts.was_stopped),
+    "was not interrupted after all": (Rule.EARLY_RECOVERY, JobAlarmFacts.has_continued),
     "has recovered|has succeeded since": (Rule.EARLY_RECOVERY, JobAlarmFacts.has_succeeded),
     "has ended its slow run": (Rule.EARLY_RECOVERY, JobAlarmFacts.has_slow_run_ended),
 }
 """By the words of a statement, the rule that a false one breaks, and its check, which gets the groups."""
 
 
-def untrue_job_statements(cluster, faults: FaultLog) -> Iterator[Violation]:
+def untrue_job_statements(cluster, workload: ChainWorkload, faults: FaultLog) -> Iterator[Violation]:
     """Yield each statement about a job that was not true when it was sent."""
     alarms: dict[tuple[str, bool], str] = {}
     for sent in cluster.alerts.received:
         for line in sent.text.splitlines():
             job, _, text = line.partition(" ")
-            if job not in JOBS:
+            if job not in workload.jobs:
                 continue
             if not any(re.match(words, text) for words in STATEMENTS):
                 yield Violation(Rule.FALSE_ALARM, line, sent.time)
@@ -130,7 +163,7 @@ def untrue_job_statements(cluster, faults: FaultLog) -> Iterator[Violation]:
             key = job, bool(SLOW_RUN.search(text))
             if reported_time_ms(text):
                 alarms[key] = text
-            facts = JobAlarmFacts(cluster, faults, job, alarms.get(key, ""), sent.at_ms)
+            facts = JobAlarmFacts(cluster, workload, faults, job, alarms.get(key, ""), sent.at_ms)
             for words, (rule, is_true) in STATEMENTS.items():
                 if (match := re.search(words, text)) and not is_true(facts, *match.groups()):
                     yield Violation(rule, f"{job} {match[0]}", sent.time)

@@ -18,7 +18,9 @@ EVENT = re.compile(r"may not have run|started \S+ late|no node has a guarded cro
 RECOVERY = re.compile(r"(?:resolved|no longer monitored): .*; was: (?P<fault>.*)")
 UNGUARDED_JOBS = re.compile(r"now runs? (?:on every node|unguarded on [^:]+): ([^(]+)")
 STOPPED_IS_LEADER_JOB = re.compile(rf"have stopped: [^(]*\b{IS_LEADER_JOB}-")
-JOB_RECOVERY = re.compile(r"has recovered|has succeeded since|was cleared|is no longer")
+JOB_RECOVERY = re.compile(
+    r"has recovered|has succeeded since|was \w+ by an operator|was not \w+ after all|is no longer"
+)
 SLOW_RUN = re.compile(r"is slow on|has ended its slow run")
 SERVER_ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+")
 PERIOD = re.compile(r"between (\d{4}-\S+Z).* and (\d{4}-\S+Z)")
@@ -86,7 +88,7 @@ class AlarmLog:
                     self._closed_periods[IS_LEADER_JOB if name == IS_LEADER_LINE else name].append(period)
             if job in self.open_jobs:  # a late start is the recovery of a missed run
                 self._closed_periods[job].append((self.open_jobs.pop(job), at_ms))
-        elif SLOW_RUN.search(line) or (job in self.slow_jobs and "was cleared" in line):
+        elif SLOW_RUN.search(line) or (job in self.slow_jobs and "by an operator" in line):
             self._read_slow_run_line(job, line)
         elif job in self._jobs:
             self._read_job_line(job, line, at_ms)
@@ -101,7 +103,7 @@ class AlarmLog:
             self.slow_jobs.add(job)
         if job not in self.slow_jobs:
             self.extra_recoveries.append(line)
-        elif "has ended" in line or "was cleared" in line:
+        elif "has ended" in line or "by an operator" in line:
             self.slow_jobs.remove(job)
 
     def _read_job_line(self, job: str, line: str, at_ms: int) -> None:

@@ -11,7 +11,7 @@ DETAIL = re.compile(r"\d+\.\d+\.\d+\.\d+|\d\d:\d\d|leader (?:status|jobs?|doctor
 """An address, a time, a command or an error text."""
 GOOD_NEWS = re.compile(
     r"^resolved|^no longer monitored|started \S+ late|^will start late"
-    r"|has recovered|has succeeded since|was cleared|is no longer|has ended its slow run"
+    r"|has recovered|has succeeded since|by an operator|after all|is no longer|has ended its slow run"
 )
 
 
