@@ -35,7 +35,7 @@ async def hold_running_commands(history: JobHistoryStore, node: str, lost_nonces
         log.info("the machine seems to be shutting down, so no lock or rerun waits for it", extra=extra)
     else:
         until_ms = clock.wall_ms() + HOLD_MS
-        message = "commands are still running: their locks and reruns wait up to %s for this agent's return"
+        message = "jobs are still running: their locks and reruns wait up to %s for this agent's return"
         log.warning(message, format_duration(HOLD_MS), extra=extra)
     for run in runs:
         history.tickets.hold(run, until_ms)
@@ -44,8 +44,8 @@ async def hold_running_commands(history: JobHistoryStore, node: str, lost_nonces
 
 def _needs_hold(history: JobHistoryStore, run: RunRecord) -> bool:
     ticket = history.run_ticket((run.job, run.election), JobHistoryEntry.from_record(run))
-    # A waiting run cannot start without its agent.
-    return bool(ticket.lock or ticket.rerun_ms) and not ticket.is_waiting
+    # A waiting run holds no lock. But its rerun would move it away from the files of its parent.
+    return bool(ticket.rerun_ms or (ticket.lock and not ticket.is_waiting))
 
 
 def end_holds_of_forgotten_node(history: JobHistoryStore, event: AgentEvent) -> None:

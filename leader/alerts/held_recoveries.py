@@ -10,6 +10,7 @@ A late start is an event, and has no open state. So `LateStartBatch` does delay 
 """
 
 from collections.abc import Callable, Container, Mapping, Sequence
+from itertools import filterfalse
 
 from leader.alerts.current_facts import lost_run_ms
 from leader.alerts.notification_policy import Alert, Notification, has_elapsed
@@ -92,8 +93,8 @@ class LateStartBatch:
     Late runs start one after another, so each would get a message. The first ones would also arrive before
     the alarm about the others, which waits five minutes for their own late starts.
 
-    So a message with nothing but such news waits for any coming alarm, and for 15 minutes after the last one.
-    Any other message takes the news along. The times come from the shared alerts, so all senders agree.
+    So such news waits for any coming alarm, and for 15 minutes after the previous news.
+    An alarm takes it along at once. The times come from the shared alerts, so all senders agree.
     """
 
     def __init__(
@@ -112,7 +113,7 @@ class LateStartBatch:
         self._late_starts_ms, self._recoveries_ms, self._alarms_ms = set[int](), set[int](), set[int]()
 
     def observe(self, alert: Alert) -> None:
-        """Note what the receiver knows of an alert. Call it with each one before `must_wait`."""
+        """Note what the receiver knows of an alert. Call it with each one before `filter_message`."""
         last, is_late_start = (
             alert.deliveries.get(self._receiver),
             alert.problem.kind == ProblemKind.LATE_START,
@@ -129,21 +130,27 @@ class LateStartBatch:
         elif alert.problem.kind in OUTAGE_KINDS:
             self._recoveries_ms.add(last.at_ms)
 
-    def must_wait(
-        self, message: Sequence[Notification], expects_alarm: Callable[[], Steps[bool]]
+    def filter_message(
+        self, message: list[Notification], expects_alarm: Callable[[], Steps[bool]]
+    ) -> Steps[list[Notification]]:
+        """Return a message that is due, without the news that must wait."""
+        news = list(filter(self._is_good_news, message)) if self._has_late_starts else []
+        others = list(filterfalse(self._is_good_news, message)) if news else message
+        if not news or any(entry.reports_problem for entry in others):
+            return message
+        return others if (yield from self._must_wait(news, expects_alarm)) else message
+
+    def _must_wait(
+        self, news: Sequence[Notification], expects_alarm: Callable[[], Steps[bool]]
     ) -> Steps[bool]:
-        """Return whether a message that is due must be held back."""
-        if not (message and self._has_late_starts and all(map(self._is_good_news, message))):
-            return False
         # An outage's alarm usually has a frequent job that has recovered already. That delays nothing.
         sent_ms = max(self._late_starts_ms | (self._recoveries_ms - self._alarms_ms), default=0)
         # A run that was due after the last message belongs to another outage.
-        if all(lost_run_ms(self._state, entry.alert.problem) < sent_ms for entry in message):
+        if all(lost_run_ms(self._state, entry.alert.problem) < sent_ms for entry in news):
             return True
-        since_ms = min(entry.alert.resolved_ms or entry.alert.raised_ms for entry in message)
-        return not has_elapsed(MAX_HOLD_MINUTES, since_ms, self._state.now_ms) and (
-            yield from expects_alarm()
-        )
+        since_ms = min(entry.alert.resolved_ms or entry.alert.raised_ms for entry in news)
+        is_overdue = has_elapsed(MAX_HOLD_MINUTES, since_ms, self._state.now_ms)
+        return not is_overdue and (yield from expects_alarm())
 
     def _is_good_news(self, notification: Notification) -> bool:
         problem = notification.alert.problem

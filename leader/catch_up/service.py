@@ -239,10 +239,11 @@ class CatchUpService:
     def _rerun_obstacle(self, run: MissedRun, interrupted: JobHistoryEntry) -> str:
         node, ticket = interrupted.node, self._history.run_ticket(run.key, interrupted)
         # A command outlives its agent, so an upgrade or a short partition must not start a second copy.
-        if not ticket.has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
-            return f"it may still {'start' if ticket.is_waiting else 'be running'} on {node}"
+        doubt = f"it may still {'start' if ticket.is_waiting else 'be running'} on {node}"
         if ticket.is_held(clock.wall_ms()) and clock.wall_ms() < run.deadline_ms - HOLD_MARGIN_MS:
-            return f"it may still be running on {node}, whose agent was stopped"
+            return f"{doubt}, whose agent was stopped"
+        if not ticket.has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
+            return doubt
         # An exit code means that a signal ended the run. Its machine must not take the only rerun down too.
         if node == run.node and interrupted.code and clock.wall_ms() < interrupted.wall_end_ms + SHUTDOWN_MS:
             return f"{node} may be shutting down"

@@ -63,5 +63,5 @@ class RunTicket(NamedTuple):
         return self.stage in (RunStage.AWAITING_PARENTS, RunStage.QUEUED)
 
     def is_held(self, now_ms: int) -> bool:
-        """Return whether the command counts as running, although its agent has stopped."""
+        """Return whether the run counts as alive, although its agent has stopped."""
         return not self.has_ended and now_ms < self.held_until_ms

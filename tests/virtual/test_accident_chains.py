@@ -79,8 +79,8 @@ MUTANTS = {
         ChainRule.LOCK_OVERLAP,
         "stopped_holder:holding",
         f"{WAITING}/service.py",
-        "if entry.ticket.is_held(clock.wall_ms()):",
-        "if False:",
+        "entry.ticket.is_held(clock.wall_ms())",
+        "False",
     ),
     "rerun_does_not_wait_for_a_stopped_agent": (
         ChainRule.REPEATED,

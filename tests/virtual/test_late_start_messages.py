@@ -12,10 +12,10 @@ JOBS = [f"job{number}" for number in range(6)]
 def miss_all_runs(cluster):
     """Miss one run of each job, and return the last job. Each late run waits for the previous one."""
     *_, last = programs(cluster, **dict.fromkeys(JOBS, 100))
-    lines = {job: (minute, "LEADER_CATCH_UP=50m") for minute, job in enumerate(JOBS)}
+    lines = {job: (2 * index, "LEADER_CATCH_UP=50m") for index, job in enumerate(JOBS)}
     cluster.start(guarded_crontab(**lines), TWO_NODES, launcher=True, lease="20s")
     cluster.wait_until("01:57")
-    stop_services_until(cluster, "02:10:20")
+    stop_services_until(cluster, "02:12:20")
     return last
 
 
@@ -29,7 +29,7 @@ def test_late_starts_follow_their_alarm_and_share_one_message_in_15_minutes(clus
     last = miss_all_runs(cluster)
     cluster.wait_for(lambda: last.finished, within_s=900, step_s=10)
     cluster.leader().restart_agent()
-    cluster.wait_until("02:35")
+    cluster.wait_until("02:36")
     alarm, news = cluster.alerts.received
     assert [sent.summary.startswith("test: resolved") for sent in (alarm, news)] == [False, True]
     assert 15 * MINUTE_MS <= news.at_ms - alarm.at_ms < 16 * MINUTE_MS

@@ -97,3 +97,18 @@ def test_nothing_is_held_for_a_node_that_is_gone(cluster, end):
     assert vacuum.starts
     cluster.wait_until("02:01:05")
     assert len(backup.starts) == 2
+
+
+def test_waiting_run_of_a_stopped_agent_keeps_no_place_in_its_queue(cluster):
+    """Only its rerun is held."""
+    _, vacuum = programs(cluster, backup=20, vacuum=1)
+    cluster.start(names=TWO_NODES)
+    first, (second,) = cluster.leader(), cluster.followers()
+    second.begin("leader once backup --force --lock db -- backup")
+    cluster.wait(seconds=2)
+    first.begin("leader once index --lock db --rerun 1h -- index")
+    cluster.wait(seconds=2)
+    first.stop_agent()
+    assert "jobs=index" in first.log
+    second.begin("leader once vacuum --lock db -- vacuum")
+    cluster.wait_for(lambda: vacuum.starts, within_s=40)

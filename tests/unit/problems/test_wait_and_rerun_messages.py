@@ -152,3 +152,10 @@ def test_late_start_is_reported_only_after_its_wait():
     assert find_resolution(waiting, failure_problem(STATE, job, FIRST._replace(state="missed"))) is None
     assert late_start_event(state_with("dependency"), job.with_runs([LATE._replace(state="stopped")])) is None
     assert "started 10m late" in late_start_event(state_with(waited_ms=9 * MINUTE_MS), job).message
+
+
+def test_returned_run_whose_rerun_is_under_way_has_not_recovered():
+    """It counts as running until its wait is cancelled."""
+    problem = failure_problem(STATE, JobHistory(KEY), FIRST)
+    job = JobHistory(KEY, (LATE, FIRST._replace(state="running")))
+    assert find_resolution(replace(STATE, jobs={KEY: job}), problem) is None

@@ -83,16 +83,20 @@ def powered_off_leader(cluster, leader):
     assert len(cluster.job("dump").starts) == 3  # with yesterday's
 
 
-@chain_row("releasing", workload=WORKLOAD.with_times(**LATE_JOBS), max_notifications=3)
+@chain_row("releasing", workload=WORKLOAD.with_times(**LATE_JOBS), max_notifications=7)
 def many_late_runs(cluster, _leader):
-    """All machines are off while twelve jobs are due. Their late runs then take 24 minutes."""
+    """Most Redis servers are down while twelve jobs are due.
+
+    The lost majority takes four notifications, the miss of `index` one, and all late runs two.
+    """
     yield 60
-    for machine in cluster.machines:
-        machine.power_off()
+    for server in cluster.servers[1:]:
+        server.kill()
     yield 13 * 60
-    for machine in cluster.machines:
-        machine.boot()
-    yield 34 * 60
+    for server in cluster.servers[1:]:
+        server.start()
+    yield 22 * 60
+    assert sum(" late on " in sent.text for sent in cluster.alerts.received) == 2
 
 
 @chain_row("holding", lost=(*CHAIN, "billing"), max_notifications=1)

@@ -14,7 +14,9 @@ from tests.virtual.harness.alerts import Notification
 
 ALERT_DELAY_MS = 4 * MINUTE_MS
 """An alert waits a minute for others, and is at most three minutes late."""
-EVENT = re.compile(r"may not have run|started \S+ late|no node has a guarded crontab line|^will start late")
+EVENT = re.compile(
+    r"may not have run|started \S+ late|no node has a guarded crontab line|^(will|waiting to) start late"
+)
 RECOVERY = re.compile(r"(?:resolved|no longer monitored): .*; was: (?P<fault>.*)")
 UNGUARDED_JOBS = re.compile(r"now runs? (?:on every node|unguarded on [^:]+): ([^(]+)")
 STOPPED_IS_LEADER_JOB = re.compile(rf"have stopped: [^(]*\b{IS_LEADER_JOB}-")

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from leader.base.durations import MINUTE_MS
+from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.checker import PromiseChecker, remaining_problems
 from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.run_logs import run_log_faults
@@ -19,6 +19,7 @@ from tests.virtual.service_helpers import count_terms
 INSPECTION_SECOND = 50
 MIN_AFTERMATH_MINUTES, MAX_AFTERMATH_MINUTES = 4, 13
 """How long the test goes on after the repair. During a deploy, a missed run is reported after ten minutes."""
+BATCH_INTERVAL_MS = 15 * MINUTE_MS + 30 * SECOND_MS
 FREEZE_WARNING_MINUTES = 60
 """No command ends the warning about a freeze."""
 SYNC_DELAY_S = 15
@@ -71,9 +72,20 @@ def play_accidents(
         checker.faults.observe()
         if minute >= MIN_AFTERMATH_MINUTES and not any(checker.outstanding()):
             break
+    _wait_for_batched_news(cluster, checker)
     violations = checker.violations(sum(ACCIDENTS[name].max_notifications for name in strikes))
     end_lasting_warnings(cluster, checker.jobs_with_lost_runs(), checker.faults)
     return [*violations, *remaining_problems(cluster)]
+
+
+def _wait_for_batched_news(cluster, checker: PromiseChecker) -> None:
+    """After an outage with a late run, wait for the message that may follow the last one by 15 minutes."""
+    has_late_run = any(
+        it.tick_ms and it.at_ms - it.tick_ms > MINUTE_MS for it in cluster.job("backup").starts
+    )
+    until_ms = max((sent.at_ms + BATCH_INTERVAL_MS for sent in cluster.alerts.received), default=0)
+    while has_late_run and any(checker.outstanding()) and cluster.wall_ms() < until_ms:
+        _wait_for_inspection(cluster)
 
 
 def end_lasting_warnings(cluster, jobs_with_lost_runs: list[str], faults: FaultLog) -> None:

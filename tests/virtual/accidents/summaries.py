@@ -10,7 +10,7 @@ MAX_CHARS = 120
 DETAIL = re.compile(r"\d+\.\d+\.\d+\.\d+|\d\d:\d\d|leader (?:status|jobs?|doctor|history|config)\b|\[Errno")
 """An address, a time, a command or an error text."""
 GOOD_NEWS = re.compile(
-    r"^resolved|^no longer monitored|started \S+ late|^will start late"
+    r"^resolved|^no longer monitored|started \S+ late|^(will|waiting to) start late"
     r"|has recovered|has succeeded since|by an operator|after all|is no longer|has ended its slow run"
 )
 

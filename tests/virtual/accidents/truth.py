@@ -59,7 +59,11 @@ class NotificationChecker:
             return self._is_job_alarm_true(job, line, at_ms)
         if "may not have run" in line:
             return self._is_run_in_doubt(last_due_ms(IS_LEADER_JOB, at_ms))
-        if forecast := re.fullmatch(r"(?:will|may) start late: (\w+)", line):
+        forecast = re.fullmatch(r"(?:will|may|waiting to) start late: (.+?)(?: and \d+ more)?", line)
+        if forecast and self._other_jobs:  # each of them is due only once
+            starts = (self._cluster.job(name).starts[-1] for name in forecast[1].split(", "))
+            return all(start.tick_ms < at_ms < start.at_ms + RESULT_DELAY_MS for start in starts)
+        if forecast:
             return self._was_missed(forecast[1], last_due_ms(forecast[1], at_ms))
         fault, named = read_alarm(line)
         affected = self._faults.nodes_with(fault, at_ms - ALERT_DELAY_MS, at_ms)
