@@ -23,14 +23,16 @@ HOLD_MS = 10 * MINUTE_MS
 """It cannot be longer than `LOST_NODE_TIMEOUT_NS`, after which the other nodes end the tickets."""
 
 
-async def hold_running_commands(history: JobHistoryStore, node: str, lost_nonces: Collection[str]) -> bool:
+async def hold_running_commands(
+    history: JobHistoryStore, node: str, lost_nonces: Collection[str], *, uses_cron: bool
+) -> bool:
     """Hold this node's runs, except those that have lost their guard. Return whether there are any."""
     own = (run for run in history.tickets.open_runs() if run.node == node and run.nonce not in lost_nonces)
     runs = [run for run in own if _needs_hold(history, run)]
     if not runs:
         return False
     extra = {"fields": {"jobs": list_names(sorted({run.job for run in runs}))}}
-    if await may_be_shutting_down(uses_cron=bool(history.crontabs.job_keys())):
+    if await may_be_shutting_down(uses_cron=uses_cron):
         until_ms = 0  # the previous agent's hold may still stand
         log.info("the machine seems to be shutting down, so no lock or rerun waits for it", extra=extra)
     else:

@@ -63,6 +63,8 @@ class LocalCrontabInventory:
             config.node.name, NodeCronStatus(settings_digest=settings_digest(config.jobs))
         )
         self.text = ""
+        self.has_seen_cron = False
+        """Whether cron has run this node's guarded lines at any time since the agent's start."""
         self._root = configured_cron_root()
         self._request = CrontabScanSettings(
             str(socket.absolute()),
@@ -219,6 +221,7 @@ class LocalCrontabInventory:
 
     def _set(self, current: NodeCronSnapshot) -> None:
         self.current = current
+        self.has_seen_cron |= bool(current.status.cron_running)
         for callback in self.listeners:
             callback()
 

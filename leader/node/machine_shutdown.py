@@ -23,6 +23,7 @@ async def may_be_shutting_down(*, uses_cron: bool) -> bool:
     if state in (*UP_STATES, STOPPING):
         return state == STOPPING
     # Without D-Bus, systemd answers only root. But the agent's unit makes a shutdown stop cron first.
+    # Under another init, cron's absence means something only if it has been running here.
     return (state is not None or uses_cron) and not CronDaemonMonitor().is_running()
 
 

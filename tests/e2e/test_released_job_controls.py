@@ -12,11 +12,11 @@ from leader.model.stop_causes import STOPPED_EXIT_CODE
 from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
 from tests.e2e.test_released_alerts import MixedCluster
 from tests.e2e.test_released_records import hand_over, output_of
-from tests.integration.long_leases import unstarted_cluster
+from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
 from tests.support import processes
 from tests.support.agents import Node, ProcessResult
 from tests.support.example_jobs import install_crontab
-from tests.support.gated_jobs import GatedJob, final_state
+from tests.support.gated_jobs import GatedJob, final_state, stored_records
 from tests.support.inventories import inventory_of
 from tests.support.job_api import problem_kinds, run_job, status_of
 from tests.support.polling import until
@@ -203,3 +203,17 @@ def test_alert_threshold_works_with_the_other_versions_guard(mixed: MixedCluster
     for is_problem in (False, True):
         assert call_line(programs, node, "rates", "LEADER_ALERT_AFTER=2", "false").code == 1
         assert (final_state(node, "rates"), "failed" in problem_kinds(node)) == ("failed", is_problem)
+
+
+def test_released_leader_reads_a_held_ticket_and_frees_its_lock_as_before(mixed: MixedCluster) -> None:
+    """It also leaves the table of command durations alone. The stopping agent has lines, but no cron."""
+    install_crontab(mixed.new, f"{LEAP_DAY} leader once dump -- true\n")
+    mixed.start(leader=mixed.new)
+    assert call_line(CURRENT_PROGRAMS, mixed.new, "report", "LEADER_LOCK=db") == RAN
+    GatedJob(mixed.new, "dump", "--lock=db").wait_until_started()
+    assert mixed.new.stop() == 0
+    waiter = GatedJob(mixed.old, "index", "--lock=db")
+    waiter.wait_until_waiting()
+    until(lambda: waiter.has_started, "the lock is free", 5 * LONG_LEASE_S, poll_s=1)
+    assert "held_until_ms" in stored_records(mixed.old, "run-tickets")["dump:default:new"]
+    assert list(stored_records(mixed.old, "command-durations")) == ["report:default"]

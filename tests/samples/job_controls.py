@@ -1,5 +1,6 @@
 """The scenario that records the formats of version 0.7 and later: waits, a slow run and `disable --all`."""
 
+import json
 from contextlib import ExitStack
 from functools import partial
 
@@ -55,9 +56,11 @@ def record_job_controls(release: Release) -> dict[str, str]:
             GatedJob(a, job, option, "--gap=1ms").wait_until_waiting()
         wait_for_records(a, '"blocker":"dump"')
         read_api = partial(read_responses, a, [f"/v1/job-status/{job}" for job in JOBS])
-        return until(
+        files = until(
             partial(read_consistent_files, a, server, read_api), "the records stop changing", poll_s=1
         )
+        a.stop()  # since version 0.8, this holds the lock of the dump
+        return files | {"stopped-tickets.json": json.dumps(stored_records(b, "run-tickets"))}
 
 
 def disable_all(node: Node) -> None:

@@ -90,3 +90,13 @@ def test_terminal_gets_a_repeated_finding_once_with_its_lines(cluster):
     assert "flock fails while the previous run is active (lines 2, 3, 4)" in shown
     for command in ("leader doctor", "leader doctor --json"):
         assert node.run(command).output.count("crontab-flock") == 3
+
+
+def test_parent_with_the_listed_name_of_an_is_leader_line_gets_a_warning(cluster):
+    """The agent knows that job, but never its result."""
+    parent = "0 3 * * * root leader is-leader && dump\n"
+    cluster.start(parent, ["web1"])
+    node = cluster.leader()
+    (name,) = (job["job"] for job in node.get("/v1/job-status")["jobs"])
+    node.write_crontab(f"{parent}0 4 * * * root leader once upload --needs {name} -- upload\n")
+    assert f"needs {name}, whose guard is-leader records no result" in node.run("leader doctor").output

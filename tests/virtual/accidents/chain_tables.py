@@ -96,7 +96,8 @@ def many_late_runs(cluster, _leader):
     for server in cluster.servers[1:]:
         server.start()
     yield 22 * 60
-    assert sum(" late on " in sent.text for sent in cluster.alerts.received) == 2
+    recoveries = (sent for sent in cluster.alerts.received if sent.summary.startswith("test: resolved"))
+    assert [sent for sent in recoveries if " late on " in sent.text] == cluster.alerts.received[-1:]
 
 
 @chain_row("holding", lost=(*CHAIN, "billing"), max_notifications=1)
