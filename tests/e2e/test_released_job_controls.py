@@ -210,10 +210,13 @@ def test_released_leader_reads_a_held_ticket_and_frees_its_lock_as_before(mixed:
     install_crontab(mixed.new, f"{LEAP_DAY} leader once dump -- true\n")
     mixed.start(leader=mixed.new)
     assert call_line(CURRENT_PROGRAMS, mixed.new, "report", "LEADER_LOCK=db") == RAN
-    GatedJob(mixed.new, "dump", "--lock=db").wait_until_started()
+    holder = GatedJob(mixed.new, "dump", "--lock=db")
+    holder.wait_until_started()
     assert mixed.new.stop() == 0
     waiter = GatedJob(mixed.old, "index", "--lock=db")
     waiter.wait_until_waiting()
     until(lambda: waiter.has_started, "the lock is free", 5 * LONG_LEASE_S, poll_s=1)
     assert "held_until_ms" in stored_records(mixed.old, "run-tickets")["dump:default:new"]
     assert list(stored_records(mixed.old, "command-durations")) == ["report:default"]
+    mixed.new.start()
+    assert holder.finish() == waiter.finish() == 0
