@@ -114,10 +114,8 @@ class LateStartBatch:
 
     def observe(self, alert: Alert) -> None:
         """Note what the receiver knows of an alert. Call it with each one before `filter_message`."""
-        last, is_late_start = (
-            alert.deliveries.get(self._receiver),
-            alert.problem.kind == ProblemKind.LATE_START,
-        )
+        last = alert.deliveries.get(self._receiver)
+        is_late_start = alert.problem.kind == ProblemKind.LATE_START
         self._has_late_starts |= is_late_start and not alert.is_closed
         if last is None or has_elapsed(MAX_HOLD_MINUTES, last.at_ms, self._state.now_ms):
             return

@@ -6,6 +6,7 @@ import pytest
 
 from tests.packaging.bare import bare_machines
 from tests.packaging.machine import SHARED
+from tests.packaging.test_job_controls import run_states
 from tests.packaging.test_setup import leader_of, set_up
 from tests.support.polling import always, until
 
@@ -39,7 +40,7 @@ def test_stop_holds_a_lock_and_poweroff_frees_it(deb: Path, units: str) -> None:
         always(lambda: not has_vacuum_run(), "the lock is held", FREED_WITHIN_S)
 
         holder.do("systemctl start leader")
-        until(lambda: "waiting for backup" in successor.run("leader jobs").output, "the backup runs again")
+        until(lambda: run_states(successor, "backup") == ["running"], "the backup runs again")
         holder.run("systemctl poweroff")
         until(has_vacuum_run, "the lock is free", FREED_WITHIN_S)
         assert not holder.is_running
