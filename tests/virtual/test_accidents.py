@@ -340,4 +340,5 @@ def test_every_mutation_still_matches_the_source():
 @pytest.mark.parametrize("limit", [*Limit, *ChainLimit], ids=lambda limit: limit.name)
 def test_each_exception_quotes_the_manual(limit):
     """A limit that is removed there must not go on excusing failures here."""
-    assert limit in " ".join((PROJECT / "leader/manual/guide/promises.md").read_text().split())
+    page = "promises.md" if isinstance(limit, ChainLimit) else "rare-cases.md"
+    assert limit in " ".join((PROJECT / "leader/manual/guide" / page).read_text().split())

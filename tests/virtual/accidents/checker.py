@@ -11,7 +11,7 @@
 7. After the repair, the verdict returns to OK.
 8. After the repair, each node lists exactly the guarded runs that started, with their results.
 
-Every exception is a hole in the promise, so it quotes its line of `promises.md`.
+Every exception is a hole in the promise, so it quotes its line of `rare-cases.md`.
 """
 
 import re
@@ -36,7 +36,7 @@ CANARY_ONLY = re.compile(rf"{CANARY} (failed|has recovered).*")
 
 
 class Limit(StrEnum):
-    """The exceptions, each with the words of its line in `promises.md`."""
+    """The exceptions, each with the words of its line in `rare-cases.md`."""
 
     NOT_CALLED = "A missed run that was not surely due is known only from the nodes' calls"
     IS_LEADER_NOT_CALLED = (
