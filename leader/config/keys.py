@@ -94,7 +94,8 @@ QUORUM = (
         "lease",
         LEASES,
         '"10s"',
-        "The longest time without a leader after a crash. The same on every node. leader setup writes 5s.",
+        "The longest time without a leader after a crash. The same on every node. "
+        "leader setup writes 5s, or 10s for one external server.",
         is_on=True,
         variable="LEADER_LEASE",
     ),

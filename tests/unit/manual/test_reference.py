@@ -7,6 +7,8 @@ from leader.config.keys import SECTIONS
 from leader.manual.overview import render_overview
 from leader.manual.reference import NAME, reference
 from leader.manual.tree import read_tree
+from leader.setup.cluster import SINGLE_SERVER_LEASE
+from leader.setup.files import DEFAULT_LEASE
 from tests.support.node import PROJECT
 from tests.support.pages import GUIDE
 
@@ -30,6 +32,11 @@ def test_reference_lists_every_command_option_and_key() -> None:
         for option in command.options[:-1]:
             assert f"`{', '.join(option.names)}" in PAGE
     assert all(f"| `{key.name}` |" in PAGE for section in SECTIONS for key in section.keys)
+
+
+def test_documented_leases_match_those_that_setup_writes() -> None:
+    """One external server gets a longer lease than a quorum."""
+    assert f"setup writes {DEFAULT_LEASE}, or {SINGLE_SERVER_LEASE} for one external server" in PAGE
 
 
 def test_documented_metrics_match_exported_metrics() -> None:
