@@ -31,7 +31,7 @@ ZSH_DIRECTORIES = {"deb": "vendor-completions", "rpm": "site-functions"}
 GUIDE = (
     *("README.md", "leader/*.md", "leader/manual/**/*.md", "leader/manual/pictures/*.svg"),
     *("leader/manual/schemas/*.json", "examples/**/*", "packaging/systemd/**/*"),
-    *("tests/benchmarks/RESULTS.md", "tests/benchmarks/results.svg"),
+    *("tests/benchmarks/*.md", "tests/benchmarks/results.svg"),
 )
 """Documentation included in the package."""
 COPYRIGHT = """\
