@@ -1,4 +1,4 @@
-"""The runbook lists exactly the doctor's findings and the alerts, each with its meaning and remedy."""
+"""The runbook lists exactly the doctor's findings and the Prometheus alerts."""
 
 import ast
 import re
@@ -44,7 +44,7 @@ def test_runbook_lists_exactly_the_prometheus_alerts() -> None:
     assert rows("health").keys() == set(re.findall(r"- alert: (\w+)", alerts))
 
 
-def test_each_runbook_entry_has_problem_and_remedy() -> None:
-    """An entry has at least two sentences or clauses."""
-    for name, text in (rows("doctor") | rows("health")).items():
+def test_each_prometheus_alert_has_problem_and_remedy() -> None:
+    """An entry has at least two sentences or clauses. The doctor prints its own remedies."""
+    for name, text in rows("health").items():
         assert re.search(r"[.:;] ?\S.*\.", text), name
