@@ -38,7 +38,7 @@ def test_second_job_starts_only_after_a_success_of_the_first(cluster):
 
 def test_slow_run_raises_an_alert_and_continues(cluster):
     """The limit is shortened to a minute. A clear ends the problem."""
-    (block,) = blocks("crontab", "A warning about a slow run")
+    (block,) = blocks("crontab", "Slow runs")
     backup = cluster.job("backup")
     backup.duration_s = 3600
     cluster.start(block.replace("LEADER_JOB", "root LEADER_JOB").replace("30m", "1m"), ONE_NODE)
