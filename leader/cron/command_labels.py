@@ -101,7 +101,7 @@ def _without_common_start(labels: list[str]) -> list[str]:
 
 def shorten_command(command: str) -> str:
     """Return a line's programs and arguments, without guards, settings, directories and redirections."""
-    commands = split_commands(DESCRIPTOR.sub(b"", os.fsencode(command)))
+    commands = split_commands(DESCRIPTOR.sub(b"", os.fsencode(command)), keep_substitutions=True)
     # A line may consist of commands that usually only prepare another one, such as `echo`.
     found = list(_main_commands(commands, MAX_DEPTH)) or list(map(_without_guard, commands))
     shortened = (list(_shorten_words(words)) for words in found)
@@ -111,8 +111,15 @@ def shorten_command(command: str) -> str:
 
 def _shorten_words(words: list[str]) -> Iterator[str]:
     program, *arguments = [word for word in words if not _is_setting(word)] or [""]
-    yield program.rpartition("/")[2]
-    yield from (DIRECTORY.sub(r"\1", word) if "/" in word else word for word in arguments)
+    yield _unless_split(program, program.rpartition("/")[2])
+    yield from (
+        _unless_split(word, DIRECTORY.sub(r"\1", word)) if "/" in word else word for word in arguments
+    )
+
+
+def _unless_split(word: str, shortened: str) -> str:
+    """Return the shortened word, or all of it if the cut was inside a substitution such as `$(/bin/date)`."""
+    return word if shortened.count(")") > shortened.count("(") or shortened.count("`") % 2 else shortened
 
 
 def _is_setting(word: str) -> bool:
@@ -144,7 +151,7 @@ def _wrapped_commands(words: list[str]) -> list[list[str]]:
         positionals = [index for index, word in enumerate(arguments) if not re.match(r"-|\d+$", word)]
         for index in positionals[: 2 if program in ("su", "flock") else 1]:
             if index and COMMAND_OPTION.fullmatch(arguments[index - 1]):
-                return split_commands(arguments[index].encode("latin-1"))
+                return split_commands(arguments[index].encode("latin-1"), keep_substitutions=True)
         if program == "flock" and positionals:
             return [arguments[positionals[0] + 1 :]]
     if (program, arguments[0]) in LAUNCHERS:

@@ -122,14 +122,15 @@ def _sha256(data: bytes) -> bytes:
 # A minimal shell tokenizer.
 
 
-def split_commands(line: bytes) -> list[list[str]]:
+def split_commands(line: bytes, *, keep_substitutions: bool = False) -> list[list[str]]:
     """Split a shell line into commands and words: `a -x | b` becomes `[["a", "-x"], ["b"]]`.
 
-    Quotes and redirections are removed, and the bytes are decoded as Latin-1.
+    Quotes and redirections are removed, and the bytes are decoded as Latin-1. A command substitution becomes
+    `SUBSTITUTED`, unless it is kept for display.
     """
     commands: list[list[str]] = [[]]
     is_target = False
-    for token, is_operator in _tokens(line.decode("latin-1")):
+    for token, is_operator in _tokens(line.decode("latin-1"), keep_substitutions=keep_substitutions):
         if not is_operator:
             commands[-1] += [] if is_target else [token]
             is_target = False
@@ -141,7 +142,7 @@ def split_commands(line: bytes) -> list[list[str]]:
     return [words for words in commands if words]
 
 
-def _tokens(text: str) -> Iterator[tuple[str, bool]]:
+def _tokens(text: str, *, keep_substitutions: bool = False) -> Iterator[tuple[str, bool]]:
     """Yield (token, is_operator) for each word and operator."""
     index = 0
     while index < len(text):
@@ -159,19 +160,21 @@ def _tokens(text: str) -> Iterator[tuple[str, bool]]:
             yield text[begin:index], True
         else:
             while index < len(text) and text[index] not in WHITESPACE + SINGLE_OPERATORS + COMPOUND_OPERATORS:
-                part, index = _read_word_part(text, index)
+                part, index = _read_word_part(text, index, keep_substitutions=keep_substitutions)
                 value += part
             yield value, False
 
 
-def _read_word_part(text: str, index: int, *, is_quoted: bool = False) -> tuple[str, int]:
+def _read_word_part(
+    text: str, index: int, *, is_quoted: bool = False, keep_substitutions: bool = False
+) -> tuple[str, int]:
     """Read one quoted string, substitution or character; return its value and the next index."""
     if text[index] == "\\":
         return text[index + 1 : index + 2], index + 2
-    if text[index] == "`":
-        return SUBSTITUTED, _skip_substitution(text, index + 1, "`")
-    if text.startswith("$(", index):
-        return SUBSTITUTED, _skip_substitution(text, index + 2, ")")
+    if text.startswith(("`", "$("), index):
+        opener, closer = ("`", "`") if text[index] == "`" else ("$(", ")")
+        end = _skip_substitution(text, index + len(opener), closer)
+        return text[index:end] if keep_substitutions else SUBSTITUTED, end
     if text[index] == "'" and not is_quoted:
         end = text.find("'", index + 1) % (len(text) + 1)
         return text[index + 1 : end], end + 1
@@ -179,7 +182,7 @@ def _read_word_part(text: str, index: int, *, is_quoted: bool = False) -> tuple[
         return text[index], index + 1
     value, index = "", index + 1
     while index < len(text) and text[index] != '"':
-        part, index = _read_word_part(text, index, is_quoted=True)
+        part, index = _read_word_part(text, index, is_quoted=True, keep_substitutions=keep_substitutions)
         value += part
     return value, index + 1
 

@@ -25,6 +25,10 @@ from tests.unit.tui.job_examples import LINE
         ("leader once dump --overlap skip -- pg_dump shop | gzip > /b/x.gz", "pg_dump shop; gzip"),
         ("curl -fsS https://shop.example/cron/feeds?part=2", "curl -fsS feeds?part=2"),
         ("leader is-leader && echo größe 2 > /tmp/x # note", "echo größe 2"),
+        ('logger "alive at $(date)" `hostname`', "logger alive at $(date) `hostname`"),
+        ("sh -c 'tar cf /backup/$(date +%Y/%m).tar'", "tar cf $(date +%Y/%m).tar"),
+        ("dump $(/bin/date) $(pwd)/out", "dump $(/bin/date) out"),
+        ("$(cat /etc/program) now", "$(cat /etc/program) now"),
         ("A=1", ""),
     ],
 )
