@@ -6,12 +6,43 @@ from collections.abc import Iterable
 from typing import Any
 
 import typer.main
+from typer.core import TyperArgument, TyperCommand
 
 from leader import __version__
 from leader.cli import COMMANDS
 from leader.errors import UsageError
 
 DURATIONS = "D is a duration, such as 500ms, 10s, 2m, 1h30m or 7d."
+
+
+class PlainHelpCommand(TyperCommand):
+    """A command whose help writes arguments as the manual does, without typer's braces and Python types."""
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:  # noqa: ANN401 - typer's internal context type
+        """Return the words of the usage line, such as `[OPTIONS] KEY [VALUE…]`."""
+        arguments = (each for each in self.get_params(ctx) if isinstance(each, TyperArgument))
+        return [
+            "[OPTIONS]",
+            *(_placeholder(each) if each.required else f"[{_placeholder(each)}]" for each in arguments),
+        ]
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401 - typer's internal types
+        """Write the lists of arguments and options."""
+        arguments, options = [], []
+        for parameter in self.get_params(ctx):
+            record = parameter.get_help_record(ctx)
+            if record and isinstance(parameter, TyperArgument):
+                arguments.append((_placeholder(parameter), record[1]))
+            elif record:
+                options.append(record)
+        for title, records in (("Arguments", arguments), ("Options", options)):
+            if records:
+                with formatter.section(title):
+                    formatter.write_dl(records)
+
+
+def _placeholder(argument: TyperArgument) -> str:
+    return str(argument.metavar).removesuffix("…") + ("" if argument.nargs == 1 else "…")
 
 
 def run(arguments: list[str], names: Iterable[str]) -> object:
@@ -74,9 +105,11 @@ def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's internal comma
         module, short_help = COMMANDS[name]
         command = getattr(importlib.import_module(module), name.replace("-", "_"))
         if isinstance(command, typer.Typer):
+            for subcommand in command.registered_commands:
+                subcommand.cls = PlainHelpCommand
             app.add_typer(command, name=name, short_help=short_help)
         else:
-            app.command(name=name, short_help=short_help)(command)
+            app.command(name=name, short_help=short_help, cls=PlainHelpCommand)(command)
     return typer.main.get_command(app)
 
 

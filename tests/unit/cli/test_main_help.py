@@ -5,6 +5,7 @@ import re
 import pytest
 
 from leader.cli.main import COMMANDS, main
+from leader.manual.tree import read_tree
 
 
 @pytest.mark.parametrize(
@@ -46,3 +47,13 @@ def test_help_begins_with_a_crontab_and_lists_everyday_commands_first(
     names = re.findall(r"^  (\S+)", groups, re.MULTILINE)
     assert names[:2] == ["status", "jobs"]
     assert sorted(names) == sorted(COMMANDS)
+
+
+def test_help_writes_arguments_without_types_or_braces(capsys: pytest.CaptureFixture[str]) -> None:
+    """Each version of typer has its own notation."""
+    for command in read_tree().leaves():
+        assert main([*command.path[1:], "--help"]) == 0
+    text = capsys.readouterr().out
+    assert re.findall(r"<[\w\[\]]+>|\{[A-Z-].*\}|\]\.\.\.", text) == []
+    for usage in ("config set [OPTIONS] KEY [VALUE…]", "doctor [OPTIONS] [FILE…]", "cron [OPTIONS] FILE"):
+        assert f"Usage: leader {usage}\n" in text
