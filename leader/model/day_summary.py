@@ -1,4 +1,4 @@
-"""The runs of the last 24 hours, reduced to one mark for each job and quarter of an hour."""
+"""The runs of the last 24 hours, reduced to one mark for each job and slot of time."""
 
 from collections.abc import Mapping
 from enum import IntEnum
@@ -7,9 +7,10 @@ from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.model.run_log import RunLogGap
 
-SLOT_MS = 15 * MINUTE_MS
-SLOTS = DAY_MS // SLOT_MS + 1
-"""A whole day, and the slot that has just begun."""
+SLOT_LENGTHS_MS = tuple(minutes * MINUTE_MS for minutes in (1, 3, 5, 15))
+MAX_SLOT_MS = SLOT_LENGTHS_MS[-1]
+SLOTS = DAY_MS // MAX_SLOT_MS + 1
+"""A whole day of the longest slots, and the slot that has just begun."""
 
 
 class SlotMark(IntEnum):
@@ -30,13 +31,19 @@ class DaySummary:
 
     now_ms: int
     marks: Mapping[str, bytes]
-    """A `SlotMark` for each slot from `first_slot_ms(now_ms)` on."""
+    """A `SlotMark` for each slot from `first_slot_ms(now_ms, slot_ms)` on."""
     trimmed_ms: Mapping[str, int]
     """Up to when a job's runs may have been trimmed."""
     gaps: tuple[RunLogGap, ...]
     """The periods in which any job's runs may be missing."""
+    slot_ms: int = MAX_SLOT_MS
 
 
-def first_slot_ms(now_ms: int) -> int:
-    """Return the start of the slot of 24 hours ago."""
-    return (now_ms - DAY_MS) // SLOT_MS * SLOT_MS
+def first_slot_ms(now_ms: int, slot_ms: int = MAX_SLOT_MS) -> int:
+    """Return the start of the oldest slot. With the longest slots, that is 24 hours ago."""
+    return (now_ms // slot_ms - SLOTS + 1) * slot_ms
+
+
+def shortest_slot_ms(since_ms: int, now_ms: int) -> int:
+    """Return the shortest length whose slots reach back to before `since_ms`, or else the longest."""
+    return next((ms for ms in SLOT_LENGTHS_MS if first_slot_ms(now_ms, ms) + ms < since_ms), MAX_SLOT_MS)

@@ -11,7 +11,7 @@ from leader.base.durations import MINUTE_S, SECOND_MS
 from leader.base.scheduling import run_in_slices, wait_for_event
 from leader.base.steps import collect
 from leader.base.validators import require_timestamp_ms
-from leader.model.day_summary import SLOT_MS, SLOTS, DaySummary, SlotMark, first_slot_ms
+from leader.model.day_summary import SLOTS, DaySummary, SlotMark, first_slot_ms, shortest_slot_ms
 from leader.model.run_log import RunLogGap
 from leader.model.runs import RunState
 from leader.model.view import ClusterView
@@ -108,13 +108,17 @@ class DaySummarizer:
             keys.update((line.job, line.election) for line in inventory.lines)
             await asyncio.sleep(0)
         jobs = {":".join(key): JobSlots() for key in keys}
-        since_ms = first_slot_ms(now_ms)
+        # A new log can have runs from before its beginning, which it took from the jobs' histories.
+        starts_ms = [period.since_ms for period in coverage] + [run.tick_ms for run in unwritten]
+        starts_ms.append(await recorder.read(partial(_read_first_tick, now_ms)))
+        slot_ms = shortest_slot_ms(min(starts_ms) if coverage else 0, now_ms)
+        since_ms = first_slot_ms(now_ms, slot_ms)
         for slot in range(SLOTS):  # one transaction each, so that no write waits long
-            await recorder.read(partial(_read_slot, jobs, since_ms, slot))
+            await recorder.read(partial(_read_slot, jobs, since_ms, slot_ms, slot))
         trimmed_ms = await recorder.read(partial(_read_trims, since_ms))
 
         def add_unwritten(run: LoggedRun) -> None:
-            slot = (run.tick_ms - since_ms) // SLOT_MS
+            slot = (run.tick_ms - since_ms) // slot_ms
             if run.job not in jobs or slot not in range(SLOTS):
                 return
             if run.state == RunState.DONE:
@@ -131,12 +135,18 @@ class DaySummarizer:
         marks = dict(await run_in_slices(collect(finish, jobs), owner=self))
         gaps = (0, trimmed_ms.pop(ANY_JOB, 0)), *gaps_before(coverage, now_ms)
         return DaySummary(
-            now_ms, marks, trimmed_ms, tuple(RunLogGap(*gap) for gap in gaps if gap[1] > since_ms)
+            now_ms, marks, trimmed_ms, tuple(RunLogGap(*gap) for gap in gaps if gap[1] > since_ms), slot_ms
         )
 
 
-def _read_slot(jobs: dict[str, JobSlots], since_ms: int, slot: int, db: Connection) -> None:
-    period = since_ms + slot * SLOT_MS, since_ms + (slot + 1) * SLOT_MS
+def _read_first_tick(now_ms: int, db: Connection) -> int:
+    """Return the time of the first run of the last 24 hours, or `now_ms` if there is none."""
+    query = "SELECT coalesce(min(tick_ms), ?) FROM runs WHERE tick_ms BETWEEN ? AND ?"
+    return int(db.execute(query, (now_ms, first_slot_ms(now_ms), now_ms)).fetchone()[0])
+
+
+def _read_slot(jobs: dict[str, JobSlots], since_ms: int, slot_ms: int, slot: int, db: Connection) -> None:
+    period = since_ms + slot * slot_ms, since_ms + (slot + 1) * slot_ms
     # Nearly all rows are successes. One query that also groups by the state is slower.
     in_slot = "FROM runs WHERE tick_ms >= ? AND tick_ms < ?"
     successes = f"SELECT job, max(duration_ms) {in_slot} AND state = 'done' GROUP BY job"

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from leader.base.durations import MINUTE_MS
-from leader.model.day_summary import SLOT_MS, SLOTS, DaySummary, SlotMark, first_slot_ms
+from leader.model.day_summary import SLOTS, DaySummary, SlotMark, first_slot_ms
 from leader.tui.local_time import local_time
 from leader.tui.web.markup import Html, element
 
-LABEL_STEPS_MINUTES = {15: 5, 30: 5, 60: 7, 120: 7, 240: 7}
+LABEL_STEPS_MINUTES = {1: 5, 2: 5, 5: 5, 15: 5, 30: 5, 60: 7, 120: 7, 240: 7}
 """The possible times between two labels, each with the max number of labels that fit on a phone."""
 LABEL_MARGIN_PERCENT = 4
 
@@ -19,17 +19,19 @@ class DayAxis(NamedTuple):
     since_ms: int
     until_ms: int
     now_ms: int
+    slot_ms: int
 
     @classmethod
     def for_summary(cls, summary: DaySummary, now_ms: int) -> "DayAxis":
         """Return the last 24 hours, without the time before the log begins."""
-        since_ms = min(now_ms, max(first_slot_ms(now_ms), _log_start_ms(summary)))
+        slot_ms = summary.slot_ms
+        since_ms = min(now_ms, max(first_slot_ms(now_ms, slot_ms), _log_start_ms(summary)))
         # Whole slots would leave a log that began at 12:14 mostly hatched. So the axis cuts the first and
         # the last slot, but leaves each as wide as on a whole day's axis, or its mark could vanish.
-        first_end_ms, last_start_ms = (since_ms // SLOT_MS + 1) * SLOT_MS, now_ms // SLOT_MS * SLOT_MS
-        min_slot_ms = (last_start_ms - first_end_ms + 2 * SLOT_MS) // SLOTS
+        first_end_ms, last_start_ms = (since_ms // slot_ms + 1) * slot_ms, now_ms // slot_ms * slot_ms
+        min_slot_ms = (last_start_ms - first_end_ms + 2 * slot_ms) // SLOTS
         since_ms = min(since_ms, first_end_ms - min_slot_ms)
-        return cls(since_ms, max(now_ms, max(since_ms, last_start_ms) + min_slot_ms), now_ms)
+        return cls(since_ms, max(now_ms, max(since_ms, last_start_ms) + min_slot_ms), now_ms, slot_ms)
 
     @property
     def title(self) -> str:
@@ -45,7 +47,7 @@ class DayAxis(NamedTuple):
 
     def slot_edges_ms(self) -> range:
         """Return the start of each of the day's slots, and the end of the last one."""
-        return range(first_slot_ms(self.now_ms), self.now_ms + SLOT_MS + 1, SLOT_MS)
+        return range(first_slot_ms(self.now_ms, self.slot_ms), self.now_ms + self.slot_ms + 1, self.slot_ms)
 
     def labels(self) -> Iterator[Html]:
         """Label round local times, or both ends if the axis is too short for that."""
@@ -75,5 +77,5 @@ def _log_start_ms(summary: DaySummary) -> int:
     # A new log can have single older runs, from the jobs' histories. Their marks must not be cut off.
     unmarked = bytes([SlotMark.NONE])
     slots = (len(marks) - len(rest) for marks in summary.marks.values() if (rest := marks.lstrip(unmarked)))
-    marked_ms = first_slot_ms(summary.now_ms) + min(slots, default=SLOTS) * SLOT_MS
-    return marked_ms if marked_ms + SLOT_MS <= start_ms else start_ms
+    marked_ms = first_slot_ms(summary.now_ms, summary.slot_ms) + min(slots, default=SLOTS) * summary.slot_ms
+    return marked_ms if marked_ms + summary.slot_ms <= start_ms else start_ms

@@ -11,7 +11,7 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ElectionView
 from leader.election.rules.events import LeadershipEndCause
 from leader.model.cluster_state import parse_utc
-from leader.model.day_summary import SLOT_MS, DaySummary, SlotMark, first_slot_ms
+from leader.model.day_summary import DaySummary, SlotMark, first_slot_ms
 from leader.tui.formatting import has_only_default, short_duration
 from leader.tui.job_list import JobStatusPresenter, run_mark
 from leader.tui.local_time import local_time
@@ -58,7 +58,7 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
     gaps = join(_gaps(summary, axis))
     # All rows share these, since formatting each row's numbers would hold up the agent's event loop.
     edges = pairwise(map(axis.percent, axis.slot_edges_ms()))
-    slots = [((left + right) / 2, min(right - left, MAX_BAR_PERCENT)) for left, right in edges]
+    slots = [(left, min(right - left, MAX_BAR_PERCENT)) for left, right in edges]
     shapes = {mark: [_shape(mark, *slot) for slot in slots] for mark in SlotMark if mark}
     for job in jobs:
         link = element(
@@ -66,11 +66,12 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
         )
         rows += link, element("svg", gaps, *_runs(job, summary, axis, shapes), role="img")
     yield element("div", *rows, class_="day")
-    samples = {_name(mark): _marks(mark, [_shape(mark, 50, 33)]) for mark in reversed(SlotMark) if mark}
+    samples = {_name(mark): _marks(mark, [_shape(mark, 33, 33)]) for mark in reversed(SlotMark) if mark}
     for name, style in (("no leader", "nobody"), ("unknown", "unknown")):
         samples[name] = element("rect", width=16, height=20, class_=style)
     entries = (join([element("svg", shape, class_="sample"), name]) for name, shape in samples.items())
-    yield legend([*entries, "(one mark per quarter of an hour)"])
+    slot = "minute" if axis.slot_ms == MINUTE_MS else f"{axis.slot_ms // MINUTE_MS} minutes"
+    yield legend([*entries, f"(one mark per {slot})"])
 
 
 def _name(mark: SlotMark) -> str:
@@ -142,19 +143,23 @@ def _gaps(summary: DaySummary, axis: DayAxis) -> Iterator[Html]:
 def _runs(
     job: JobStatusPresenter, summary: DaySummary, axis: DayAxis, shapes: Mapping[SlotMark, list[str]]
 ) -> Iterator[Html]:
-    key, since_ms = f"{job.status.job}:{job.status.election}", first_slot_ms(axis.now_ms)
+    key, since_ms = f"{job.status.job}:{job.status.election}", first_slot_ms(axis.now_ms, axis.slot_ms)
     yield _span("unknown", 0, axis.now_ms if job.is_untracked else summary.trimmed_ms.get(key, 0), axis)
-    marks = summary.marks.get(key, b"")[(since_ms - first_slot_ms(summary.now_ms)) // SLOT_MS :]
+    marks = summary.marks.get(key, b"")[
+        (since_ms - first_slot_ms(summary.now_ms, axis.slot_ms)) // axis.slot_ms :
+    ]
     latest = []
     for mark in map(SlotMark, sorted(set(marks) - {SlotMark.NONE})):
         slots = [slot for slot, value in enumerate(marks) if value == mark]
-        latest.append(f"{_name(mark)}: last around {local_time(since_ms + slots[-1] * SLOT_MS, '%H:%M')}")
+        last_ms = since_ms + slots[-1] * axis.slot_ms
+        latest.append(f"{_name(mark)}: last around {local_time(last_ms, '%H:%M')}")
         yield _marks(mark, [shapes[mark][slot] for slot in slots])
     yield element("title", "; ".join(reversed(latest)) or "no known runs")
 
 
-def _shape(mark: SlotMark, middle: float, max_width: float) -> str:
+def _shape(mark: SlotMark, left: float, max_width: float) -> str:
     """Return a symbol's position or a bar's path. The arguments are percentages of the row."""
+    middle = left + max_width / 2
     if mark not in BARS:
         return f"{middle:.1f}%"
     _, share, height = BARS[mark]

@@ -7,7 +7,7 @@ import pytest
 
 from leader.base import clock
 from leader.base.durations import DAY_MS, HOUR_MS
-from leader.model.day_summary import SLOT_MS, SlotMark, first_slot_ms
+from leader.model.day_summary import MAX_SLOT_MS, SlotMark, first_slot_ms
 from leader.model.job_history import JobHistoryEntry
 from leader.run_log import database, summarizer
 from leader.run_log.coverage import Period
@@ -33,7 +33,7 @@ async def node(tmp_path, monkeypatch):
 
 def record(node, hours_ago: int, state: str = "done", duration_ms: int = 5000) -> int:
     """Add a run of the job `pay` in the middle of a slot, and return its time."""
-    at_ms = (clock.wall_ms() - hours_ago * HOUR_MS) // SLOT_MS * SLOT_MS + SLOT_MS // 2
+    at_ms = (clock.wall_ms() - hours_ago * HOUR_MS) // MAX_SLOT_MS * MAX_SLOT_MS + MAX_SLOT_MS // 2
     node.record("pay", JobHistoryEntry(f"{state}{hours_ago}", state, "a", 1, at_ms, at_ms, duration_ms))
     return at_ms
 
@@ -42,7 +42,7 @@ async def marks_at(node, *times_ms: int) -> list[str]:
     """Return the job's marks at these times."""
     day = await node.service.summarizer.get(TIMEOUT_S)
     return [
-        SlotMark(day.marks["pay:default"][(ms - first_slot_ms(day.now_ms)) // SLOT_MS]).name
+        SlotMark(day.marks["pay:default"][(ms - first_slot_ms(day.now_ms, day.slot_ms)) // day.slot_ms]).name
         for ms in times_ms
     ]
 
@@ -113,3 +113,15 @@ async def test_summary_is_absent_after_a_fault_of_the_file_and_then_renewed(node
     await node.recorder.flush()
     await eventually(lambda: not node.service.summarizer._is_current.is_set())
     assert await marks_at(node, at_ms) == ["DONE"]
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+@pytest.mark.parametrize(("hours", "minutes"), [(1, 1), (4, 3), (7, 5), (9, 15)])
+async def test_slots_are_the_shortest_that_reach_the_oldest_run(node, hours, minutes, *, is_written):
+    """That run is older than the log itself."""
+    await node.recorder.flush()
+    at_ms = record(node, hours)
+    if is_written:
+        await node.recorder.flush()
+    assert await marks_at(node, at_ms) == ["DONE"]
+    assert (await node.service.summarizer.get(TIMEOUT_S)).slot_ms == minutes * 60_000

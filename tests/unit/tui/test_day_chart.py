@@ -7,7 +7,7 @@ import pytest
 from leader.base.clock import utc_iso
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.snapshot import LeadershipHistoryView
-from leader.model.day_summary import SLOT_MS, SLOTS, DaySummary, SlotMark, first_slot_ms
+from leader.model.day_summary import MAX_SLOT_MS, SLOTS, DaySummary, SlotMark, first_slot_ms
 from leader.model.run_log import RunLogGap
 from leader.tui.web.day_axis import DayAxis
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST
@@ -27,13 +27,13 @@ def rows(query=(), **changes) -> dict[str, Element]:
     page = parse_page(
         replace(DATA, **{"view": replace(HEALTHY, elections=(DEFAULT,)), **changes}), **dict(query)
     )
-    parts = next(div for div in page.find("div") if div.attributes["class"] == "day").descendants
+    parts = next(div for div in page.find("div") if div.attributes.get("class") == "day").descendants
     return {part.text: parts[index + 1] for index, part in enumerate(parts) if part.tag in ("a", "b", "span")}
 
 
 def hours_ago(percent: float) -> int:
     """Convert a horizontal position."""
-    return round((WALL_MS - first_slot_ms(WALL_MS) - percent / 100 * SLOTS * SLOT_MS) / HOUR_MS)
+    return round((WALL_MS - first_slot_ms(WALL_MS) - percent / 100 * SLOTS * MAX_SLOT_MS) / HOUR_MS)
 
 
 def spans(row: Element) -> list[tuple[str, int, int]]:
@@ -135,19 +135,19 @@ def test_axis_includes_a_failure_from_before_the_log_began() -> None:
     """The time around it stays unknown."""
     marks = {"archive:default": bytes(SLOTS - 10) + bytes([SlotMark.FAILED])}
     row = rows(day=log_since(ago(1), marks=marks))["archive"]
-    assert 4 < float(row.find("text")[0].attributes["x"][:-1]) < 6
+    assert row.find("text")[0].attributes["x"] == "1.0%"
     assert [style for style, *_ in spans(row)] == ["unknown"]
 
 
-@pytest.mark.parametrize("age_ms", [0, 1, 2, SLOT_MS, 5 * HOUR_MS + 1, 24 * HOUR_MS - 1])
-@pytest.mark.parametrize("offset_ms", [0, 1, SLOT_MS - 1])
+@pytest.mark.parametrize("age_ms", [0, 1, 2, MAX_SLOT_MS, 5 * HOUR_MS + 1, 24 * HOUR_MS - 1])
+@pytest.mark.parametrize("offset_ms", [0, 1, MAX_SLOT_MS - 1])
 def test_first_and_last_slot_stay_wide_enough_for_a_mark(age_ms: int, offset_ms: int) -> None:
     """The log may begin at the very end of a slot, and the last slot may have just begun."""
-    now_ms = WALL_MS // SLOT_MS * SLOT_MS + offset_ms
+    now_ms = WALL_MS // MAX_SLOT_MS * MAX_SLOT_MS + offset_ms
     axis = DayAxis.for_summary(log_since(now_ms - age_ms, now_ms=now_ms), now_ms)
     for at_ms in (now_ms - age_ms, now_ms):
-        start_ms = at_ms // SLOT_MS * SLOT_MS
-        assert axis.percent(start_ms + SLOT_MS) - axis.percent(start_ms) > 1
+        start_ms = at_ms // MAX_SLOT_MS * MAX_SLOT_MS
+        assert axis.percent(start_ms + MAX_SLOT_MS) - axis.percent(start_ms) > 1
     assert len(list(axis.labels())) >= 2
 
 
@@ -155,4 +155,16 @@ def test_bar_stays_narrow_on_a_short_axis() -> None:
     """Its slot fills the row, of which the bar takes 16 thousandths."""
     marks = {"archive:default": bytes(SLOTS - 1) + bytes([SlotMark.DONE])}
     row = rows(day=log_since(WALL_MS - MINUTE_MS, marks=marks))["archive"]
-    assert row.find("path")[0].attributes["d"] == "M492 18h16v-5h-16z"
+    assert row.find("path")[0].attributes["d"] == "M2 18h16v-5h-16z"
+
+
+def test_new_cluster_has_a_mark_below_each_minute() -> None:
+    """The legend names the length of a slot."""
+    marks = {"archive:default": bytes(SLOTS - 4) + bytes([SlotMark.FAILED] * 4)}
+    day = log_since(WALL_MS - 4 * MINUTE_MS, marks=marks, slot_ms=MINUTE_MS)
+    found = rows(day=day)
+    assert found["UTC"].texts("text") == ["07:49", "07:50", "07:51", "07:52"]
+    labels = [float(text.attributes["x"][:-1]) for text in found["UTC"].find("text")]
+    positions = [float(x[:-1]) for x in found["archive"].find("text")[0].attributes["x"].split()]
+    assert positions == pytest.approx(labels, abs=1.1)
+    assert "(one mark per minute)" in parse_page(replace(DATA, day=day)).text
