@@ -56,7 +56,7 @@ class Verdict:
         problems.sort(key=lambda p: (-severity_of(p), p.properties.is_past, p.kind == ProblemKind.SLOW))
         lost = [problem for problem in problems if problem.kind == ProblemKind.LOST_RUNS]
         others = [problem for problem in problems if problem.kind != ProblemKind.LOST_RUNS]
-        return [*others, _fold_lost_runs(lost)] if len(lost) > 1 else [*others, *lost]
+        return [*others, *fold_lost_runs(lost)]
 
     @property
     def severity(self) -> NagiosCheckSeverity:
@@ -99,13 +99,15 @@ def fold_lost_majority(problems: Sequence[Problem]) -> list[Problem]:
     return [outage, *(problem for problem in problems if problem.kind not in folded)]
 
 
-def _fold_lost_runs(problems: list[Problem]) -> Problem:
-    """Combine the lost runs of recovered jobs into one problem."""
+def fold_lost_runs(problems: list[Problem]) -> list[Problem]:
+    """Combine the lost runs of recovered jobs into at most one problem."""
+    if len(problems) <= 1:
+        return problems
     jobs = list(dict.fromkeys(problem.job for problem in problems))
     states = " or ".join(sorted({problem.subject for problem in problems}, reverse=True))  # missed first
     count = format_count(len(jobs), "recovered job")
     message = f"{count} had {states} runs in the last hour: {list_names(jobs)}"
-    return Problem(ProblemKind.LOST_RUNS, message, command="leader jobs", jobs=tuple(jobs))
+    return [Problem(ProblemKind.LOST_RUNS, message, command="leader jobs", jobs=tuple(jobs))]
 
 
 def count_problems(count: int) -> str:

@@ -83,6 +83,8 @@ class JobStatusPresenter(NamedTuple):
     """For a job with a generated name, its shortened command or else its location."""
     is_in_outage: bool = False
     """Whether this node sees no majority, or no leader of the job's election."""
+    cut_off_node: str = ""
+    """This node, if it sees no majority. It then does not learn when a run ends on another node."""
 
     @property
     def is_refused(self) -> bool:
@@ -168,13 +170,13 @@ class JobStatusPresenter(NamedTuple):
     def displayed_run(self) -> JobRunSummary | None:
         """The run to show in the job's table row.
 
-        If the job is reported as failing, this is the failed run, unless a later run is active.
-        Otherwise it is the latest run that was not skipped.
+        An active run comes first, even if later runs were missed or have failed: the slow or stuck one,
+        or else the newest. Next is a reported failure, and then the latest run that was not skipped.
         """
-        failure = self.status.failure
-        if self.problem and self.problem.kind in FAILURE_KINDS and failure:
-            return next((run for run in self.status.running if run.started_ms > failure.started_ms), failure)
-        return self.last_run
+        job, problem = self.status, self.problem
+        if job.running:
+            return next((run for run in job.running if problem and run.id == problem.run), job.running[0])
+        return job.failure if job.failure and problem and problem.kind in FAILURE_KINDS else self.last_run
 
     def group(self, min_running_ms: int = 0) -> JobGroup:
         """Return the job's group. A run counts as running once it has lasted `min_running_ms`."""
@@ -214,11 +216,17 @@ class JobStatusPresenter(NamedTuple):
         is_cleared = cleared_ms and not (run.manual and run.started_ms > cleared_ms)
         if not self.status.failure and is_cleared and run.state in FAILURE_KINDS:
             return StyledText("cleared")
-        # Green would suggest that the earlier failure is resolved.
-        if run.state == "running" and self.problem and self.problem.kind in FAILURE_KINDS:
-            return StyledText("running", "bold yellow")
+        if run.state == "running":
+            return self._running_state(run)
         text = f"exit {run.code}" if run.state == "failed" and run.code else run.state
         return cell(text, STATE_STYLES.get(run.state, ""))
+
+    def _running_state(self, run: JobRunSummary) -> StyledText:
+        """Describe an active run. It is green only if it is known to be active, and no failure is open."""
+        if self.cut_off_node not in ("", run.node):
+            return StyledText("last seen running", "yellow")
+        has_failed = self.problem and self.problem.kind in FAILURE_KINDS
+        return StyledText("running", "bold yellow" if has_failed else STATE_STYLES["running"])
 
     def _condition(self) -> StyledText | None:
         """Return the state of the job itself, if that matters more than the result of its last run."""
@@ -228,7 +236,7 @@ class JobStatusPresenter(NamedTuple):
             return StyledText("stuck", "bold red")
         if self.problem and self.problem.kind == ProblemKind.SLOW:
             return StyledText("slow", "bold yellow")
-        if self.awaits_late_start:
+        if self.awaits_late_start and not self.status.running:
             return StyledText("waiting", "bold yellow")
         return StyledText("removed", "dim") if self.status.removed and not self.status.running else None
 
@@ -449,6 +457,7 @@ def summarize_jobs(
             differences.get((job.job, job.election)),
             waits.get((job.job, job.election)),
             is_in_outage="" in outages or job.election in outages,
+            cut_off_node=report.node if "" in outages else "",
         )
         for job in report.jobs
         if with_hidden or not job.is_hidden

@@ -12,10 +12,12 @@ from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, list_names, names_are
-from leader.problems.verdict import fold_lost_majority
+from leader.problems.verdict import fold_lost_majority, fold_lost_runs
 from leader.tui.formatting import NOTE_STYLE, cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
+    LONG_RUN_MS,
+    JobGroup,
     JobStatusPresenter,
     has_refused_user,
     labelled_name,
@@ -24,7 +26,7 @@ from leader.tui.job_list import (
 )
 from leader.tui.local_time import local_time, time_cell
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
-from leader.tui.verdict import describe_problem
+from leader.tui.verdict import current_message, describe_problem
 
 CrontabCommands = Mapping[JobCrontabLineView, str]
 """The commands of the lines that the user may read on this machine."""
@@ -43,13 +45,15 @@ RUN_COLUMNS = (
 def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> TableData:
     """Build the table of jobs for a terminal, with one line per job at any width."""
     names = [labelled_name(job.name(), job.label) for job in jobs]
+    # A long run may outlast its node's leadership, so its node matters more than the schedules.
+    has_long_run = any(job.elapsed_ms(run) >= LONG_RUN_MS for job in jobs for run in job.status.running)
     table = TableData(
         name_column(names, min_width=28),
         TableColumn("ELECTION", rank=4),
         TableColumn("RECENT", rank=2),
         TableColumn("RESULT"),
         TableColumn("AGO"),
-        TableColumn("NODE", rank=4, min_width=8),
+        TableColumn("NODE", rank=2 if has_long_run else 4, min_width=8),
         TableColumn("TOOK", rank=5),
         TableColumn("NEXT", rank=1),
         TableColumn("SCHEDULE", rank=3),
@@ -106,10 +110,9 @@ def job_notes(
 
     `described` has the keys of the problems that the screen shows elsewhere.
     """
+    yield from _problem_notes(job for job in jobs if job.problem and job.problem.key not in described)
     disabled_together: dict[str, list[str]] = {}
     for job in jobs:
-        if job.problem and job.problem.key not in described and (message := unlisted_problem(job)):
-            yield cell(message, "red")
         if job.status.disabled and job.status.disabled.is_for_all_jobs:
             disabled_together.setdefault(job.describe_disable(), []).append(job.status.job)
         elif job.status.disabled:
@@ -121,6 +124,26 @@ def job_notes(
         yield StyledText(UNTRACKED_NOTE, NOTE_STYLE)
 
 
+def _problem_notes(jobs: Iterable[JobStatusPresenter]) -> Iterator[StyledText]:
+    """Yield one note for all jobs with the same problem, since an outage hits many of them alike."""
+    names_by_note: dict[tuple[str, str], list[str]] = {}
+    lost = []
+    for job in jobs:
+        if job.problem and job.problem.kind == ProblemKind.LOST_RUNS:
+            lost.append(job.problem)
+        elif message := unlisted_problem(job):
+            note = message.removeprefix(f"{job.status.job} "), problem_colour(job)
+            names_by_note.setdefault(note, []).append(job.status.job)
+    for (outcome, colour), names in names_by_note.items():
+        yield cell(f"{'each of ' if len(names) > 1 else ''}{list_names(names)} {outcome}", colour)
+    yield from (cell(problem.message, "yellow") for problem in fold_lost_runs(lost))
+
+
+def problem_colour(job: JobStatusPresenter) -> str:
+    """Return the colour of a note about the job's problem."""
+    return "red" if job.group() is JobGroup.FAILING else "yellow"
+
+
 def unlisted_problem(job: JobStatusPresenter) -> str:
     """Return the message of the job's problem, or "" if its row or the warnings already describe it."""
     problem, run = job.problem, job.displayed_run
@@ -129,11 +152,11 @@ def unlisted_problem(job: JobStatusPresenter) -> str:
         return ""
     # The row of a stopped run lacks its cause, so that message is kept.
     is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.INTERRUPTED)
-    # While a later run is active, the row shows that run instead of the failure.
+    # While another run is active, the row shows that run instead of the failure.
     is_rerunning = run is not None and run.state == "running"
     if is_failure and not (is_rerunning or job.forecast):
         return ""
-    return f"{problem.message}; {problem.forecast}" if problem.forecast else problem.message
+    return "; ".join(filter(None, (current_message(problem, job.now_ms), problem.forecast)))
 
 
 def cluster_warnings(report: JobStatusReport, problems: Sequence[Problem]) -> Iterator[StyledText]:
@@ -165,7 +188,7 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
     """Describe a job's problem, waits, forecast for a missed run, next run and last success."""
     parts = []
     if job.problem:
-        parts.append(cell(job.problem.message, "bold red"))
+        parts.append(cell(current_message(job.problem, job.now_ms), "bold red"))
     parts += (
         cell(f"run of {local_time(run.started_ms)}: waiting for {job.waiting_for[run.id]}", "yellow")
         for run in job.status.running

@@ -46,6 +46,7 @@ class TableColumn:
         implied_value: A terminal leaves the column out if it has no other value.
         preferred_width: A width above `min_width`, for which columns beyond `preferred_rank` are dropped.
         preferred_rank: The highest rank that matters more than `preferred_width`.
+        has_narrow_form: Whether its cells change to their `narrow_text` before any column is cut or dropped.
     """
 
     title: str
@@ -56,6 +57,7 @@ class TableColumn:
     implied_value: str = ""
     preferred_width: int = 0
     preferred_rank: int = 0
+    has_narrow_form: bool = False
 
     def is_needed(self, texts: set[str]) -> bool:
         """Return whether the column is required, or says something with these texts in its cells."""

@@ -62,9 +62,9 @@ def to_text(cell: StyledText) -> Text:
 def fit_columns(table: TableData, width: int) -> dict[int, int]:
     """Choose the table columns that fit in `width`, and return their widths by column index.
 
-    Empty optional columns are always dropped. If the table is still too wide, a final column of notes moves
-    below its rows, then columns are truncated, and finally the least important ones are dropped. Spare
-    space goes to the leftmost columns.
+    Empty optional columns are always dropped. If the table is still too wide, columns take their narrow form.
+    Next a final column of notes moves below its rows, then columns are truncated, and finally the least
+    important ones are dropped. Spare space goes to the leftmost columns.
     """
     columns = table.columns
     texts = [{row[index].text for row in table.rows} for index in range(len(columns))]
@@ -73,6 +73,10 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
         for index, column in enumerate(columns)
         if column.is_needed(texts[index])
     }
+    for index in full:
+        if columns[index].has_narrow_form and _total(full.values()) > width:
+            narrow = {row[index].narrow_text or row[index].text for row in table.rows}
+            full[index] = max(map(cell_len, {columns[index].title, *narrow}))
     if _total(full.values()) <= width:
         return full
     widths = {

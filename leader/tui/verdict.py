@@ -1,10 +1,13 @@
 """The sentences and colours in which the screens show a verdict."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
 
+from leader.base.durations import parse_duration_ms
+from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
 from leader.problems.kinds import ProblemKind
@@ -17,6 +20,7 @@ from leader.tui.formatting import (
     cell,
     format_age,
     has_only_default,
+    short_duration,
 )
 from leader.tui.local_time import with_local_times
 from leader.tui.table import StyledText
@@ -28,6 +32,9 @@ SEVERITY_COLOURS = {
     NagiosCheckSeverity.UNKNOWN: "",
 }
 
+SLOW_RUN_LIMIT = r"(: still .+ after )((?:\d{1,4}(?:ms|[dhms]))+)"
+"""The limit in the message of `describe_slow_run`. The JSON of a problem has no field for it."""
+
 
 class VerdictMessage(NamedTuple):
     """One printable sentence of a verdict, and the command that shows more."""
@@ -36,6 +43,7 @@ class VerdictMessage(NamedTuple):
     text: str
     command: str = ""
     problem: Problem | None = None
+    """None if the message only counts further problems like the one before it."""
     details: tuple[str, ...] = ()
     """For a lost majority, why each Redis server has no vote."""
 
@@ -71,8 +79,11 @@ def verdict_messages(
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
             messages.append(VerdictMessage(severity_of(problem), text, command, problem, details))
         if more := len(problems) - len(listed):
-            label = "failing" if kind == ProblemKind.FAILED else f"({printable(kind)})"
-            messages.append(VerdictMessage(severity_of(problems[-1]), f"{more} more {label}"))
+            is_failure = kind == ProblemKind.FAILED
+            rest = (
+                format_count(more, "more failing job") if is_failure else f"{more} more ({printable(kind)})"
+            )
+            messages.append(VerdictMessage(severity_of(problems[-1]), f"and {rest}"))
     return list({message.text: message for message in messages}.values())
 
 
@@ -86,6 +97,9 @@ def verdict_lines(
     """Yield the first lines of a command's output: the headline, the problems and any reminders."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
     for message in verdict_messages(verdict):
+        if message.problem is None:
+            yield StyledText(f"  {message.text}", NOTE_STYLE)
+            continue
         yield StyledText(f"- {message.terminal_text(verdict.view)}", message.style, f"- {message.text}")
         if with_details:
             yield from (StyledText(f"  {detail}") for detail in message.details)
@@ -98,13 +112,32 @@ def verdict_lines(
 
 def describe_problem(problem: Problem, now_ms: int) -> str:
     """Describe a problem in one printable line, with its age, its crontab line or command, and a forecast."""
-    age = f", {format_age(max(0, now_ms - problem.at_ms))}" if problem.at_ms else ""
+    has_age = problem.at_ms and problem.kind != ProblemKind.SLOW
+    age = f", {format_age(max(0, now_ms - problem.at_ms))}" if has_age else ""
     notes = "; ".join(filter(None, (problem.location, problem.forecast)))
     location = f" ({notes})" if notes else ""
     command = f" ({problem.command})" if problem.command and problem.properties.shows_command else ""
     if problem.kind == ProblemKind.NO_MAJORITY:
         problem = replace(problem, fault=problem.fault + NO_MAJORITY_CONSEQUENCE)
-    return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}{command}")
+    return printable(
+        f"{'job ' if problem.job else ''}{current_message(problem, now_ms)}{age}{location}{command}"
+    )
+
+
+def current_message(problem: Problem, now_ms: int) -> str:
+    """Return a problem's message for a screen.
+
+    The message of a slow run names only its limit, so that its alert stays the same. Hours later, "still
+    running after 30s" would mislead. The run passed that limit at `at_ms`, which gives its present age.
+    """
+
+    def with_age(found: re.Match[str]) -> str:
+        age_ms = parse_duration_ms(found[2]) + max(0, now_ms - problem.at_ms)
+        return f"{found[1]}{short_duration(age_ms)}, expected within {found[2]}"
+
+    if problem.kind != ProblemKind.SLOW:
+        return problem.message
+    return re.sub(SLOW_RUN_LIMIT, with_age, problem.message)
 
 
 def verdict_sentences(verdict: Verdict, *, is_terminal: bool = False) -> list[str]:

@@ -154,7 +154,7 @@ def test_failing_job_is_warning_until_a_run_succeeds() -> None:
     severity, said = evaluate_health(verdict_of(jobs=tuple(replace(failed, job=name) for name in "abcde")))
     assert severity is NagiosCheckSeverity.WARNING
     assert said.startswith("LEADER WARNING - job a failed on web-1, 5h ago; job b failed")
-    assert said.split(" | ")[0].endswith("; 2 more failing")
+    assert said.split(" | ")[0].endswith("; and 2 more failing jobs")
     assert (
         "job report is failing" in evaluate_health(verdict_of(jobs=(replace(running, in_trouble=True),)))[1]
     )

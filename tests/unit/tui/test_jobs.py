@@ -115,7 +115,7 @@ def test_verdict_lists_failing_jobs_before_recovered_ones() -> None:
         (
             {"failure": FAILED, "running": (replace(RUNNING, started_ms=0),), "recent": ("failed",)},
             "failed",
-            "exit 75",
+            "running",
             "failed",
         ),
         ({"running": (RUNNING,), "recent": ("skipped",) * 10}, "stuck", "stuck", "running"),
