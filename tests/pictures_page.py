@@ -12,9 +12,12 @@ FAMILY = "system-ui, 'DejaVu Sans', Verdana, sans-serif"
 READ_LAYOUT = r"""
 (() => {
   const boxes = [], texts = [], drawings = [];
-  const addBox = (x, y, width, height, fill) => {
-    if (width && height && fill !== "rgba(0, 0, 0, 0)") boxes.push({x, y, width, height, fill});
+  const addBox = (x, y, width, height, fill, rx = 0) => {
+    if (width && height && fill !== "rgba(0, 0, 0, 0)") boxes.push({x, y, width, height, fill, rx});
   };
+  // Not every SVG viewer knows the notation of a mixed colour.
+  const legacyColor = color => color.replace(/color\(srgb (\S+) (\S+) (\S+) \/ (\S+)\)/,
+    (_, r, g, b, alpha) => `rgba(${[r, g, b].map(share => Math.round(255 * share))},${alpha})`);
   const addLines = (node, style) => {
     let line;
     // A line can also break after a hyphen.
@@ -37,12 +40,12 @@ READ_LAYOUT = r"""
     for (const [name, value] of Object.entries(box)) copy.setAttribute(name, value.toFixed(1));
     drawings.push(copy.outerHTML);
   };
-  for (const element of document.body.querySelectorAll("*")) {
+  for (const element of document.querySelectorAll("body, body *")) {
     if (!element.checkVisibility() || element.ownerSVGElement) continue;
     const css = getComputedStyle(element), {x, y, width, height} = element.getBoundingClientRect();
     const [top, right, bottom, left] = ["Top", "Right", "Bottom", "Left"].map(
       side => parseFloat(css[`border${side}Width`]));
-    addBox(x, y, width, height, css.backgroundColor);
+    addBox(x, y, width, height, legacyColor(css.backgroundColor), parseFloat(css.borderTopLeftRadius));
     addBox(x, y, width, top, css.borderTopColor);
     addBox(x + width - right, y, right, height, css.borderRightColor);
     addBox(x, y + height - bottom, width, bottom, css.borderBottomColor);
@@ -75,7 +78,7 @@ def page_as_svg(page: Page, url: str, width: int) -> str:
 
 
 def _box(box: dict[str, Any]) -> str:
-    position = " ".join(f'{name}="{box[name]:.1f}"' for name in ("x", "y", "width", "height"))
+    position = " ".join(f'{name}="{box[name]:.1f}"' for name in ("x", "y", "width", "height", "rx"))
     return f'<rect {position} fill="{box["fill"]}"/>'
 
 

@@ -147,3 +147,12 @@ def test_long_path_wraps_no_cell_and_widens_no_page(page: Page, width: int, minu
         rows = "[...document.querySelectorAll('.jobs tr:not(:has(small))')]"
         heights.append(page.value(f"{rows}.map(row => row.offsetHeight)"))
     assert heights[0] == heights[1]
+
+
+@pytest.mark.parametrize("width", [360, 1200])
+def test_leader_and_worst_problem_are_on_the_first_screen(page: Page, url: str, width: int) -> None:
+    """They fit even a small phone."""
+    page.open(f"{url}?every=0", width, "light")
+    assert page.value("document.querySelector('.tiles b').textContent") == "a"
+    for selector in (".tiles", "header p.bold"):
+        assert page.value(f"document.querySelector('{selector}').getBoundingClientRect().bottom") < 500

@@ -6,25 +6,50 @@ from hashlib import sha256
 STYLE = """
 :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif }
 body { margin: 0 auto; max-width: 90rem; padding: 1rem; overflow-wrap: anywhere }
-header { border-left: .4rem solid; padding: .5rem 1rem; background: #8881 }
-header p { color: CanvasText }
+body { background: light-dark(#f3f5f7, #111418); color: light-dark(#1c2127, #e3e6ea) }
+header, table, .day, .charts section { background: light-dark(#fff, #1c2127); border-radius: .5rem }
+header, table, .day, .charts section { box-shadow: 0 0 0 1px #8884 }
+header { padding: 0 1rem .5rem }
+header :is(p, dl) { color: CanvasText }
+h1 { margin: 0 -1rem; padding: .5rem 1rem; border-radius: .5rem .5rem 0 0; font-size: 1.25rem }
+h1 { background: #59636e; color: #fff }
+.green h1 { background: #1a7f37 }
+.yellow h1 { background: #ffc83d; color: #000 }
+.red h1 { background: #c62828 }
+header p.bold { font-size: 1.1rem }
+.tiles { display: grid; gap: .4rem 2rem; margin: 0 0 .6rem; padding: .6rem 0 }
+.tiles { border-bottom: 1px solid #8884 }
+.tiles dd { margin: 0 }
+.tiles b { font-size: 1.2rem }
+.tiles > :first-child dd:only-of-type b { font-size: 2.2rem; line-height: 1.2 }
+.badge { padding: .05rem .6rem; border-radius: .7rem }
+.badge { background: color-mix(in srgb, currentColor 11%, transparent) }
+.dot { display: inline-block; width: .7rem; height: .7rem; margin-right: .5rem; border-radius: .35rem }
+.dot { background: #8888 }
+.dot.green { background: #2da44e }
+.dot.yellow { background: #e9a800 }
+.dot.red { background: #e5484d }
 header .dim { font-size: 13px }
 .remedy { margin-left: 1rem }
-.remedy code { padding: 0 .4rem; background: #8883; font-size: 1rem; font-weight: bold }
-h1 { font-size: 1.25rem; margin: 0 }
-h2 { font-size: 1.1rem; margin: 1.5rem 0 .25rem }
+.remedy code { padding: 0 .4rem; background: #8883; border-radius: 4px; font-size: 1rem; font-weight: bold }
+h2 { font-size: 1.1rem; margin: 1.5rem 0 .5rem }
 p { margin: .25rem 0; white-space: pre-wrap }
 a { color: light-dark(#0b57d0, #8ab4f8) }
+:is(.jobs, .day) a:not(:hover) { text-decoration: none }
 nav, form, .inline-list { display: flex; flex-wrap: wrap; gap: .25rem 1rem; margin: .5rem 0 }
+.badges { display: flex; flex-wrap: wrap; gap: .25rem; font-size: 13px }
 form { gap: .5rem; margin-top: 1rem }
 input, button { font: inherit; font-size: 16px; padding: .25rem .5rem }
+input, button { border: 1px solid #888a; border-radius: .4rem; background: light-dark(#fff, #1c2127) }
 input { flex: 1; width: 10rem; max-width: 20rem }
 #stale { position: sticky; top: 0; z-index: 1; padding: .5rem 1rem; background: #ffd54f; color: #000 }
 #stale:empty { display: none }
 table { border-collapse: collapse; width: 100% }
-th, td { padding: .3rem 1rem .3rem 0; text-align: left; vertical-align: top }
-tr { border-bottom: 1px solid #8886 }
-th, .dim, .empty { font-weight: normal; color: light-dark(#555, #aaa) }
+th, td { padding: .35rem .5rem; text-align: left; vertical-align: top }
+thead tr, tr:not(:last-child) { border-bottom: 1px solid #8883 }
+.jobs tr:has(.dot.red) { background: #e5484d12 }
+th, dt { font-size: 13px }
+th, dt, .dim, .empty { font-weight: normal; color: light-dark(#555, #aaa) }
 small { display: block }
 .marks span { display: inline-block; width: 1em; text-align: center }
 .word, code { display: inline-block }
@@ -41,6 +66,9 @@ svg .scale { stroke-dasharray: 2 4 }
 svg .max { fill-opacity: .3 }
 svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 3 }
 .day { display: grid; grid-template-columns: fit-content(33%) 1fr; gap: 2px .5rem; font: 13px/20px system-ui }
+.day, .charts section { padding: .5rem .75rem }
+.charts { display: grid; gap: 1rem; margin-top: 1rem }
+.charts h2 { margin-top: 0 }
 .day > * { overflow: hidden; text-overflow: ellipsis; white-space: nowrap }
 .day > svg { height: 20px; max-width: none; border-bottom: 1px solid #8884 }
 .day svg[role], .day .axis { overflow: visible }
@@ -51,7 +79,8 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
 .unseen { fill-opacity: .5 }
 .nobody { fill: light-dark(#700014, #ffc4bf) }
 @media (min-width: 60rem) {
-  .charts { display: flex; gap: 3rem }
+  .tiles { grid-template-columns: repeat(3, 1fr) }
+  .charts { display: flex }
   .charts section { flex: 1 }
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
   .jobs th, .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
@@ -61,9 +90,14 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .notes td:last-child { min-width: 15rem }
 }
 @media not (min-width: 60rem) {
+  body { padding: .5rem }
+  h1, header p.bold, .tiles b { font-size: 1rem }
+  .tiles > div { display: grid; grid-template-columns: 6.5rem 1fr; align-items: baseline }
+  .tiles dd { grid-column: 2 }
+  .tiles > :first-child dd:only-of-type b { font-size: 1.6rem }
   thead, td.empty { display: none }
   table, tbody { display: block }
-  tr { display: flex; flex-wrap: wrap; gap: 0 1rem; padding: .5rem 0 }
+  tr { display: flex; flex-wrap: wrap; gap: 0 1rem; padding: .5rem }
   td { padding: 0 }
   td::before { content: attr(data-title) " "; font-weight: normal; color: light-dark(#555, #aaa) }
   td:first-child { width: 100%; font-weight: bold }

@@ -42,6 +42,11 @@ def styled(tag: str, text: StyledText) -> Html:
     return element(tag, text.text, class_=text.style)
 
 
+def badge(text: StyledText) -> Html:
+    """Return text on a background of its own colour."""
+    return element("span", text.text, class_=f"badge {text.style}".rstrip())
+
+
 def unbroken_words(text: str) -> Html:
     """Return text whose dates and names do not wrap at a hyphen, unless they are wider than the line."""
     words = [

@@ -17,13 +17,13 @@ from leader.tui.job_list import (
     run_mark,
     summarize_jobs,
 )
-from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
+from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, problem_colour, unlisted_problem
 from leader.tui.safeguards import safeguard_table
 from leader.tui.services import service_lines
 from leader.tui.status import election_table, headline, instance_table, node_table, quorum_line, summary_lines
 from leader.tui.table import StyledText
 from leader.tui.web.day_chart import day_chart
-from leader.tui.web.markup import Html, element, join, legend, start_tag, styled, table, table_section
+from leader.tui.web.markup import Html, badge, element, join, legend, start_tag, styled, table, table_section
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 
 JOBS_PER_PAGE = 100
@@ -126,9 +126,13 @@ def _job_section(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
 
 def _group_counts(jobs: Sequence[JobStatusPresenter]) -> Html:
     ordered = sorted(jobs, key=JobStatusPresenter.group)
-    counts = Counter((OUTAGE_LABELS if job.is_in_outage else GROUP_LABELS)[job.group()] for job in ordered)
-    spans = (element("span", f"{count} {label.text}", class_=label.style) for label, count in counts.items())
-    return element("div", *spans, class_="inline-list")
+    counts = Counter(map(_group_label, ordered))
+    badges = (badge(StyledText(f"{count} {label.text}", label.style)) for label, count in counts.items())
+    return element("div", *badges, class_="inline-list badges")
+
+
+def _group_label(job: JobStatusPresenter) -> StyledText:
+    return (OUTAGE_LABELS if job.is_in_outage else GROUP_LABELS)[job.group()]
 
 
 def _pagination(query: WebPageQuery, start: int, total: int) -> Html:
@@ -148,7 +152,7 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
     status = job.status
     notes = (
         StyledText(f"election {status.election}" if with_election else "", "dim election"),
-        StyledText(unlisted_problem(job), "yellow" if job.group() is JobGroup.SLOW else "red"),
+        StyledText(unlisted_problem(job), problem_colour(job)),
         StyledText(job.describe_disable(), NOTE_STYLE),
         StyledText(DIFFERENCE_NOTE if job.difference else "", NOTE_STYLE),
     )
@@ -156,8 +160,10 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
         "a", printable(status.job), href=query.job_url(status.job), class_="bold" if job.problem else ""
     )
     marks = element("span", *map(_run_mark, reversed(job.recent_states)), class_="marks")
+    group = _group_label(job)
+    dot = element("span", class_=f"dot {group.style or 'dim'}", title=group.text)
     return [
-        join([link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
+        join([dot, link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
         marks if status.recent else cell(""),
         job.result(),
         _unwrapped(job.describe_run()),

@@ -1,20 +1,19 @@
-"""The web page's document: the verdict of `leader health`, followed by the overview or by one job."""
+"""The web page's document: the verdict and who leads, followed by the overview or by one job."""
 
 import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from leader.problems.model import MAX_LISTED_NAMES
+from leader.problems.model import MAX_LISTED_NAMES, Problem
 from leader.tui.formatting import NOTE_STYLE, cell
 from leader.tui.jobs import cluster_warnings
 from leader.tui.local_time import local_time
 from leader.tui.verdict import (
     SEVERITY_COLOURS,
-    VerdictMessage,
     verdict_messages,
-    verdict_sentences,
 )
 from leader.tui.web.assets import ASSETS_VERSION, SCRIPT, STYLE
+from leader.tui.web.cluster_tiles import cluster_tiles
 from leader.tui.web.job_page import job_page
 from leader.tui.web.markup import Html, element, join, start_tag, styled, unbroken_words
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
@@ -31,6 +30,7 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
     header = element(
         "header",
         styled("h1", cell(verdict.headline)),
+        cluster_tiles(data.view, data.history),
         # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
         *(() if query.job else _verdict_paragraphs(data, query)),
         *(styled("p", warning) for warning in warnings),
@@ -55,24 +55,24 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
 
 
 def _verdict_paragraphs(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
-    """Describe the problems, or else who leads. Only the worst problem is bold and has its command."""
+    """Describe the problems. Only the worst problem is bold and has its command."""
     messages = verdict_messages(data.verdict)
-    if not messages:
-        yield from (element("p", text) for text in verdict_sentences(data.verdict, is_terminal=True))
     for message in messages:
+        if message.problem is None:
+            yield element("p", message.text, class_="remedy dim")
+            continue
         is_worst = message is messages[0]
         style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
-        yield element("p", _with_links(message, data, query), class_=style)
+        yield element(
+            "p", _with_links(message.problem, message.terminal_text(data.view), data, query), class_=style
+        )
         yield from (element("p", detail, class_="remedy") for detail in message.details)
         if is_worst and message.command:
             yield element("p", "run ", element("code", message.command), class_="remedy")
 
 
-def _with_links(message: VerdictMessage, data: WebPageData, query: WebPageQuery) -> str:
+def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQuery) -> str:
     """Link a problem to its jobs: where its sentence names them, or else after it."""
-    problem, text = message.problem, message.terminal_text(data.view)
-    if problem is None:
-        return text
     at_line = (
         job.job
         for job in data.jobs.jobs

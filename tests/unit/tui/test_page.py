@@ -166,7 +166,11 @@ def test_overview_has_tables_of_jobs_elections_servers_nodes_and_history() -> No
     }
     assert disabled["Next run"] == "disabled"
     assert page.texts("small") == ["disabled by root on web-1 for another 1h: audit"]
-    assert page.find("div")[0].texts("span") == ["1 failing", "1 disabled", "2 without a result"]
+    assert page.find("main")[0].find("div")[0].texts("span") == [
+        "1 failing",
+        "1 disabled",
+        "2 without a result",
+    ]
     assert "as of 2026-11-25 07:52:10 UTC on web-2" in page.text
 
 
@@ -176,7 +180,9 @@ def test_overview_starts_with_health_verdict(problems) -> None:
     report = replace(PROBLEMS, problems=problems)
     page = parse_page(replace(DATA, problems=report))
     severity, first = page.texts("title")[0].split()[0], page.find("header")[0].texts("p")[0]
-    assert evaluate_health(Verdict(HEALTHY, report))[1].startswith(f"LEADER {severity} - {first}")
+    assert evaluate_health(Verdict(HEALTHY, report))[1].startswith(
+        f"LEADER {severity} - {first if problems else ''}"
+    )
     assert page.texts("h1")[0].startswith(severity)
 
 
@@ -332,7 +338,7 @@ def test_worst_problem_is_bold_with_its_command_and_notes_are_dim() -> None:
     assert list(styles(header, "p").values()) == ["bold yellow", "remedy", "yellow", "dim", "dim"]
     assert header.texts("code") == [failed.command]
     assert list(styles(page, "small").values()) == ["yellow", "dim"]
-    assert styles(page, "span")["1 disabled"] == "dim"
+    assert styles(page, "span")["1 disabled"] == "badge dim"
 
 
 def test_lost_majority_is_named_once_with_its_remedy() -> None:
@@ -354,9 +360,9 @@ def test_lost_majority_is_named_once_with_its_remedy() -> None:
 @pytest.mark.parametrize(
     ("kind", "election", "counts", "next_run"),
     [
-        ("no-majority", "", {"1 last seen ok": "dim"}, "unknown"),
-        ("no-leader", "default", {"1 last seen ok": "dim"}, "unknown"),
-        ("no-leader", "reports", {"1 ok": "green"}, "in 1h"),
+        ("no-majority", "", {"1 last seen ok": "badge dim"}, "unknown"),
+        ("no-leader", "default", {"1 last seen ok": "badge dim"}, "unknown"),
+        ("no-leader", "reports", {"1 ok": "badge green"}, "in 1h"),
     ],
 )
 def test_job_in_an_outage_has_no_green_count_and_no_countdown(kind, election, counts, next_run) -> None:
@@ -364,7 +370,10 @@ def test_job_in_an_outage_has_no_green_count_and_no_countdown(kind, election, co
     jobs = replace(JOBS, jobs=(replace(SCHEDULED, recent=("done",), last_result=DONE),))
     problems = replace(PROBLEMS, problems=(Problem(kind, "outage", "critical", election=election),))
     page = parse_page(replace(DATA, jobs=jobs, problems=problems))
-    assert (styles(page.find("div")[0], "span"), page.rows()[0]["Next run"]) == (counts, next_run)
+    assert (styles(page.find("main")[0].find("div")[0], "span"), page.rows()[0]["Next run"]) == (
+        counts,
+        next_run,
+    )
 
 
 def test_service_that_runs_elsewhere_failed_earlier() -> None:
