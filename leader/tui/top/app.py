@@ -21,6 +21,7 @@ from leader.base.durations import SECOND_NS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionView
 from leader.tui.election import election_report
+from leader.tui.formatting import leader_cell
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.status import headline
 from leader.tui.terminal import TerminalReportRenderer, to_text
@@ -37,7 +38,7 @@ from leader.tui.top.following import (
 from leader.tui.top.header import DashboardHeaderData, render_header, verdict_text
 from leader.tui.top.job_dialog import JobDialog
 from leader.tui.top.model import DashboardStateCache
-from leader.tui.top.panes import PANES, DashboardPaneData, count_jobs, filter_and_sort
+from leader.tui.top.panes import PANES, DashboardPaneData, count_jobs, filter_and_sort, visible_columns
 from leader.tui.top.widgets import AsciiOutputFilter, HeaderWidget, LiveTable, PaneTable, update_if_changed
 
 REDRAW_INTERVAL_S = 0.5
@@ -182,7 +183,7 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
             for selector, text in (
                 ("#head", to_text(headline(view))),
                 ("#verdict", summary),
-                ("#tabs", self._tabs()),
+                ("#tabs", self._tabs(view)),
             ):
                 update_if_changed(screen.query_one(selector, Static), text)
         self._draw_tables(view)
@@ -208,7 +209,8 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
         self._rows_pane = ELECTIONS if has_nodes else self._pane
         pane, (column, reverse) = PANES[self._rows_pane], self._sorts[self._rows_pane]
         rows = filter_and_sort(pane.rows(data), self._row_filters[self._rows_pane], column, reverse=reverse)
-        columns = list(pane.columns)
+        is_sorted_by_last = column == len(pane.columns) - 1
+        columns = list(pane.columns if is_sorted_by_last else visible_columns(pane, data))
         if column is not None:  # this column is never dropped
             title = columns[column].title + ("v" if reverse else "^")
             columns[column] = replace(columns[column], title=title, rank=0, implied_value="")
@@ -219,11 +221,14 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
             pane = PANES[NODES if has_nodes else EVENTS]
             lower.show(pane.columns, pane.rows(data), dimmed=dimmed)
 
-    def _tabs(self) -> Text:
+    def _tabs(self, view: ClusterStatusView) -> Text:
         line = Text(no_wrap=True)
         for number, pane in enumerate(PANES):
             line.append(f"{number}:{pane.name}", style="bold reverse" if number == self._pane else "")
             line.append("  ")
+        if len(view.elections) == 1 and self.state.is_online:
+            line += Text.assemble(("leader ", "dim"), to_text(leader_cell(view.elections[0])))
+        line.truncate(self.size.width, overflow="ellipsis")
         return line
 
     def _status_line(self) -> str:

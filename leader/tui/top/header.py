@@ -1,16 +1,20 @@
-"""The header of `leader top`, which shows whether the cluster is healthy."""
+"""The header of `leader top`, which shows who leads and whether the cluster is healthy."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from enum import IntEnum, auto
 from itertools import zip_longest
+from typing import NamedTuple
 
 from rich.cells import cell_len
 from rich.text import Text
 
 from leader.base.immutable import immutable
+from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.model.services import ServiceStatus
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind
 from leader.problems.model import list_names
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
@@ -31,10 +35,16 @@ BADGES = {
     NagiosCheckSeverity.UNKNOWN: (" UNKNOWN  ", "bold reverse"),
 }
 """A background colour keeps the text readable on both dark and light terminals."""
-HEIGHT_PER_PROBLEM_LINE, HEIGHT_PER_NOTE_LINE, HEIGHT_PER_ELECTION = 4, 8, 12
-"""The screen lines for each line that the problems, the notes and the elections may take from the table."""
+MIN_ROWS, HEIGHT_PER_ROW = 6, 4
+"""The header takes at most a quarter of the screen, but may always have six rows."""
+FIXED_ROWS = 3
+"""The headline, the first leader and the line `do`. The worst problem may take all others."""
+HEIGHT_PER_NOTE_LINE = HEIGHT_PER_ELECTION = 12
+TABLE_KINDS = (*FAILURE_KINDS, ProblemKind.SLOW, ProblemKind.STUCK, ProblemKind.LOST_RUNS)
+"""A job's row shows these problems, so the header has one only if it is the worst."""
+JOB_SCREEN_COMMANDS = ("leader job logs ", "leader jobs")
+"""A job's screen shows what these print."""
 TITLE_WIDTH = 11
-UNKNOWN = (StyledText("unknown"),)
 
 
 @immutable
@@ -50,30 +60,104 @@ class DashboardHeaderData:
     services: Sequence[ServiceStatus] | None = None
 
 
+class HeaderPriority(IntEnum):
+    """The order in which the parts of the header get their rows."""
+
+    NOTE = auto()
+    OTHER_PROBLEM = auto()
+    FAULT = auto()
+    """The line of the nodes, servers or services, if one of them has a fault."""
+    ROUTINE = auto()
+    DETAIL = auto()
+
+
+class HeaderPart(NamedTuple):
+    """Lines that are shown together or not at all, since a problem's sentence ends with its remedy."""
+
+    priority: HeaderPriority
+    lines: Sequence[ScreenLine]
+
+
 def render_header(data: DashboardHeaderData, size: tuple[int, int]) -> list[ScreenLine]:
-    """Render the header for a screen of `size` (width, height)."""
-    (width, height), agent, verdict = size, data.agent, data.verdict
-    lines = [_headline(data, width)]
-    if not data.offline_message:
-        lines += _problem_lines(data, width, max(1, height // HEIGHT_PER_PROBLEM_LINE - 1))
+    """Render the verdict, the leader, the worst problem and whatever else fits. `size` is (width, height)."""
+    width, height = size
+    max_rows = max(MIN_ROWS, height // HEIGHT_PER_ROW)
+    messages = _messages(data)
+    worst = _problem(data, messages[0], width, max_rows - FIXED_ROWS, is_worst=True) if messages else []
+    max_elections = max(1, min(height // HEIGHT_PER_ELECTION, 1 + max_rows - FIXED_ROWS - len(worst)))
+    lines = [_headline(data, width), *_leaders(data, width, max_elections), *worst]
 
-    def add(title: str, content: ScreenLine, hint: str = "") -> None:
-        line = StyledText(title.ljust(TITLE_WIDTH), "dim"), *content
-        lines.append((*clip(line, width - len(hint)), StyledText(hint, "dim")))
+    causes = [
+        line
+        for each in messages[:1]
+        for text in each.details
+        for line in _paragraph("", cell(text), width, max_rows)
+    ]
+    unlisted = [message for message in messages[1:] if not _is_in_table(message)]
+    problems = [
+        HeaderPart(HeaderPriority.OTHER_PROBLEM, _problem(data, each, width, max_rows))
+        for each in unlisted[:max_rows]
+    ]
+    details = HeaderPart(HeaderPriority.DETAIL, causes)
+    spare_rows = max_rows - len(lines) - bool(messages)
+    notes = _notes(data.verdict, width, max(1, min(spare_rows, height // HEIGHT_PER_NOTE_LINE)))
+    parts = _parts_that_fit([details, *problems, *_cluster_parts(data, width), notes], spare_rows)
 
-    leaders = list(lease_lines(agent, data.history, data.wall_ms, max(1, height // HEIGHT_PER_ELECTION)))
-    hidden = len(agent.elections) - len(leaders)
-    for line in leaders:
-        add("leader", line, f"  {hidden} more: press 1" if hidden and line is leaders[-1] else "")
-    has_majority = agent.tolerates >= 0  # without it, every other node would look silent
-    add("nodes", _nodes(agent) if has_majority else UNKNOWN)
-    add("Redis", _servers(agent), "" if has_majority else "  press 3")
-    add("services", _services(data.services) if has_majority else UNKNOWN)
-    if data.safeguards and not verdict.is_pending:
-        add("safeguards", _safeguards(data.safeguards), "  press g")
-    if notes := "; ".join(filter(None, (verdict.drain, verdict.reminders))):
-        lines += _paragraph("note", cell(notes, NOTE_STYLE), width, max(1, height // HEIGHT_PER_NOTE_LINE))
-    return lines
+    lines += causes if details in parts else ()
+    if messages:
+        lines += _next_step(messages[0], len(unlisted) - sum(part in parts for part in problems), width)
+    return lines + [line for part in parts if part is not details for line in part.lines]
+
+
+def _parts_that_fit(parts: Sequence[HeaderPart], rows: int) -> list[HeaderPart]:
+    """Select parts by their priority, and return them in their given order."""
+    selected = set()
+    for index, part in sorted(enumerate(parts), key=lambda pair: pair[1].priority):
+        if len(part.lines) <= rows:
+            selected.add(index)
+            rows -= len(part.lines)
+    return [parts[index] for index in sorted(selected)]
+
+
+def _titled_line(title: str, content: ScreenLine, width: int, hint: str = "") -> ScreenLine:
+    line = StyledText(title.ljust(TITLE_WIDTH), "dim"), *content
+    return *clip(line, width - len(hint)), StyledText(hint, "dim")
+
+
+def _leaders(data: DashboardHeaderData, width: int, max_lines: int) -> Iterator[ScreenLine]:
+    lines = list(lease_lines(data.agent, data.history, data.wall_ms, max_lines))
+    hidden = len(data.agent.elections) - len(lines)
+    for line in lines:
+        yield _titled_line(
+            "leader", line, width, f"  {hidden} more: press 1" if hidden and line is lines[-1] else ""
+        )
+
+
+def _notes(verdict: Verdict, width: int, max_lines: int) -> HeaderPart:
+    notes = "; ".join(filter(None, (verdict.drain, verdict.reminders)))
+    return HeaderPart(
+        HeaderPriority.NOTE, _paragraph("note", cell(notes, NOTE_STYLE), width, max_lines) if notes else ()
+    )
+
+
+def _cluster_parts(data: DashboardHeaderData, width: int) -> Iterator[HeaderPart]:
+    """Yield a line each for the nodes, the Redis servers, any services and the safeguards."""
+
+    def part(title: str, content: ScreenLine, hint: str = "") -> HeaderPart:
+        priority = HeaderPriority.FAULT if any(text.style for text in content) else HeaderPriority.ROUTINE
+        return HeaderPart(priority, [_titled_line(title, content, width, hint)])
+
+    if data.agent.tolerates < 0:  # all else is unknown, and every other node would look silent
+        yield part("Redis", _servers(data.agent), "  press 3")
+        return
+    yield part("nodes", _nodes(data.agent))
+    yield part("Redis", _servers(data.agent))
+    if data.services is None:
+        yield part("services", (StyledText("not reported by this agent"),))
+    elif data.services:
+        yield part("services", _services(data.services))
+    if data.safeguards and not data.verdict.is_pending:
+        yield part("safeguards", _safeguards(data.safeguards), "  press g")
 
 
 def _list(items: Iterable[StyledText]) -> ScreenLine:
@@ -103,10 +187,8 @@ def _servers(agent: ClusterStatusView) -> ScreenLine:
     return _list([cell(f"no vote: {list_names(down)}", "red"), summary] if down else [summary])
 
 
-def _services(services: Sequence[ServiceStatus] | None) -> ScreenLine:
+def _services(services: Sequence[ServiceStatus]) -> ScreenLine:
     """List the services, those with a fault first."""
-    if not services:
-        return (StyledText("not reported by this agent" if services is None else "none"),)
     return _list(sorted(map(brief_service, services), key=lambda text: not text.style))
 
 
@@ -131,37 +213,37 @@ def _headline(data: DashboardHeaderData, width: int) -> ScreenLine:
     return clip(line, width)
 
 
-def _problem_lines(data: DashboardHeaderData, width: int, max_lines: int) -> list[ScreenLine]:
-    """Render the worst problem and its command, then the other problems that fit, and count the rest.
-
-    A sentence ends with its remedy, so it is shown whole or not at all. Only the worst problem is cut, if it
-    alone exceeds `max_lines`. Its command and the count are shown even beyond that limit.
-    """
-    # The ages of the problems advance between two responses.
-    verdict = replace(data.verdict, report=replace(data.verdict.report, now_ms=data.wall_ms))
-    messages = verdict_messages(verdict, max_per_kind=None)
-    if not messages:
+def _messages(data: DashboardHeaderData) -> list[VerdictMessage]:
+    """Describe the problems, the worst first. Their ages advance between two responses."""
+    if data.offline_message:
         return []
+    report = data.verdict.report
+    # The table and the job's screen have a job's crontab line.
+    problems = tuple(replace(each, location="") if each.job else each for each in report.problems)
+    report = replace(report, now_ms=data.wall_ms, problems=problems)
+    return verdict_messages(replace(data.verdict, report=report), max_per_kind=None)
 
-    def render(message: VerdictMessage, style: str) -> list[ScreenLine]:
-        text = StyledText(message.terminal_text(data.agent), style)
-        return _paragraph(message.severity.name.lower(), text, width, max_lines)
 
-    worst, *others = messages
-    worst_lines = render(worst, worst.style)
-    command = _paragraph("do", cell(worst.command, "bold"), width, 1) if worst.command else []
-    spare_lines = max_lines - len(worst_lines + command)
-    other_lines: list[ScreenLine] = []
-    for index, message in enumerate(others):
-        lines = render(message, SEVERITY_COLOURS[message.severity])
-        if len(other_lines + lines) > spare_lines:
-            other_lines += _paragraph("", cell(f"{len(others) - index} more: leader status"), width, 1)
-            break
-        other_lines += lines
-    details = [line for text in worst.details for line in _paragraph("", cell(text), width, max_lines)]
-    if len(details + other_lines) <= spare_lines:
-        worst_lines += details
-    return worst_lines + command + other_lines
+def _is_in_table(message: VerdictMessage) -> bool:
+    return message.problem is not None and message.problem.kind in TABLE_KINDS
+
+
+def _problem(
+    data: DashboardHeaderData, message: VerdictMessage, width: int, max_lines: int, *, is_worst: bool = False
+) -> list[ScreenLine]:
+    style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
+    text = StyledText(message.terminal_text(data.agent), style)
+    return _paragraph(message.severity.name.lower(), text, width, max_lines)
+
+
+def _next_step(worst: VerdictMessage, hidden: int, width: int) -> list[ScreenLine]:
+    """Say what to do about the worst problem, and count those that neither header nor table shows."""
+    more = f"{format_count(hidden, 'more problem')}: leader status" if hidden else ""
+    if not worst.command:
+        return [_titled_line("", (), width, more)] if more else []
+    is_on_job_screen = _is_in_table(worst) and worst.command.startswith(JOB_SCREEN_COMMANDS)
+    step = StyledText("select the job and press Enter") if is_on_job_screen else cell(worst.command, "bold")
+    return [_titled_line("do", (step, StyledText(more and f"  ({more})", "dim")), width)]
 
 
 def _paragraph(title: str, text: StyledText, width: int, max_lines: int) -> list[ScreenLine]:

@@ -50,6 +50,7 @@ def _lease(
 ) -> Iterator[StyledText]:
     left_ms, is_late = lease_left_ms(agent, view), _is_late(agent, view)
     yield StyledText(" (this node)  " if view.leader == agent.node else "  ")
+    yield StyledText("lease ", "dim")
     yield StyledText(progress_bar(left_ms, agent.lease_ms), "red" if is_late else "green")
     yield StyledText(f" {short_duration(left_ms):>5}  ")
     if is_late:

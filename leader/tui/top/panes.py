@@ -87,6 +87,14 @@ def filter_and_sort(rows: PaneRows, query: str, column: int | None, *, reverse: 
     return dict(found)
 
 
+def visible_columns(pane: DashboardPaneDefinition, data: DashboardPaneData) -> tuple[TableColumn, ...]:
+    """Return a pane's columns. NAME would only repeat JOB, unless most jobs are listed by their commands."""
+    if pane.columns is not JOB_COLUMNS:
+        return pane.columns
+    labelled = sum(bool(job.label and job.label.narrow_text) for job in data.jobs.values())
+    return JOB_COLUMNS if 2 * labelled > len(data.jobs) else JOB_COLUMNS[:-1]
+
+
 def count_jobs(matching: int, total: int) -> str:
     """Return "15 jobs", or "2 of 15 jobs" if a filter hides some."""
     return ("" if matching == total else f"{matching} of ") + format_count(total, "job")
@@ -207,8 +215,8 @@ def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
         _text(run.node if run and run.state != "missed" else ""),
         _duration(job.duration_ms(run), job.duration(run).text),
         _text(job.short_location),
-        _text(status.job if job.label else ""),
         _text(status.election),
+        _text(status.job),
     )
 
 
@@ -240,8 +248,8 @@ JOB_COLUMNS = (
     TableColumn("NODE", rank=7),
     TableColumn("TOOK", rank=5),
     TableColumn("LINE", rank=8),
-    TableColumn("NAME", rank=9),
     TableColumn("ELECTION", rank=4, implied_value=DEFAULT_ELECTION),
+    TableColumn("NAME", rank=9),
 )
 PANES = (
     DashboardPaneDefinition("all", JOB_COLUMNS, _job_rows),

@@ -8,6 +8,7 @@ from rich.cells import cell_len
 from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import JobView, LeadershipHistoryView, RunView
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
+from leader.problems.model import Problem
 from leader.problems.problem_rules import report_from_status
 from leader.problems.verdict import Verdict
 from leader.tui.top.header import DashboardHeaderData, render_header
@@ -30,7 +31,7 @@ from tests.unit.tui.examples import (
     vote,
 )
 from tests.unit.tui.fakes import WALL_MS, FakeAgent, screen, shows, top
-from tests.unit.tui.job_examples import JOBS
+from tests.unit.tui.job_examples import JOBS, SCHEDULED, UNNAMED, UNNAMED_COMMANDS
 
 ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 FAILING = replace(
@@ -77,7 +78,7 @@ def test_overview_header_shows_healthy_cluster() -> None:
 )
 def test_overview_header_shows_most_severe_problem(view, said) -> None:
     """The wording is that of `leader health`."""
-    headline, worst, *_ = rendered_lines(view)
+    headline, worst, *_ = (line for line in rendered_lines(view) if not line.startswith("leader "))
     assert headline.split()[0] == said.split()[0].upper()
     assert worst.startswith(said)
 
@@ -89,10 +90,44 @@ def test_overview_is_critical_while_agent_is_offline() -> None:
 
 def test_overview_header_counts_problems_that_do_not_fit() -> None:
     """The worst problem keeps its command."""
-    lines = rendered_lines(FAILING, (80, 14))
-    shown = sum(line.startswith("warning") for line in lines)
-    assert row(lines, " ").strip() == f"{9 - shown} more: leader status"
-    assert "leader job" in row(lines, "do")
+    data = overview_data(ALL_HEALTHY)
+    problems = tuple(Problem("server-down", f"server {n} is down", command="leader doctor") for n in range(9))
+    verdict = replace(data.verdict, report=replace(data.verdict.report, problems=problems))
+    lines = [
+        "".join(cell.text for cell in line)
+        for line in render_header(replace(data, verdict=verdict), (80, 14))
+    ]
+    assert sum(line.startswith("warning") for line in lines) == 3
+    assert row(lines, "do").endswith("leader doctor  (6 more problems: leader status)")
+
+
+def test_header_names_only_the_worst_job_and_points_to_enter() -> None:
+    """The table has the other failures, however much room there is."""
+    lines = rendered_lines(FAILING)
+    assert sum(line.startswith("warning") for line in lines) == 1
+    assert row(lines, "do").endswith("select the job and press Enter")
+
+
+@pytest.mark.parametrize("view", [ALL_HEALTHY, FAILING, NO_MAJORITY, VACANT, PAUSED, large(50, 200)])
+async def test_small_terminal_shows_the_leader_and_15_jobs(view) -> None:
+    """The header has at most six rows."""
+    agent, names = FakeAgent(view), [f"task-{number:02}" for number in range(15)]
+    agent.job_report = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=name) for name in names))
+    async with top(agent, (80, 24)) as pilot:
+        await shows(pilot, *names)
+        assert screen(pilot).splitlines()[1].startswith("leader ")
+
+
+@pytest.mark.parametrize(("named", "has_column"), [(1, True), (4, False)])
+async def test_name_column_is_shown_only_if_most_names_are_generated(named: int, *, has_column: bool) -> None:
+    """The filter finds a generated name either way."""
+    agent = FakeAgent()
+    agent.job_report, agent.commands = replace(JOBS, jobs=JOBS.jobs[:named] + UNNAMED.jobs), UNNAMED_COMMANDS
+    async with top(agent, (140, 40)) as pilot:
+        await shows(pilot, "app:stock")
+        assert ("NAME" in screen(pilot)) is has_column
+        await pilot.press("/", *"bbb")
+        await shows(pilot, f"1 of {named + 3} jobs", "app:stock")
 
 
 @pytest.mark.parametrize("size", [(60, 15), (80, 24), (140, 40)])
@@ -118,9 +153,9 @@ def test_lost_majority_has_each_servers_diagnosis_where_there_is_room() -> None:
 def test_note_is_dim_and_whole_below_a_bold_fault() -> None:
     """Its last words say how it ends."""
     note = "report left all crontabs (shown for a day, or until `leader job clear report`)"
-    data = overview_data(FAILING)
+    data = overview_data(replace(FAILING, elections=(DEFAULT,)))
     lines = render_header(replace(data, verdict=replace(data.verdict, reminders=note)), (80, 24))
-    assert lines[1][-1].style == "bold yellow"
+    assert lines[2][-1].style == "bold yellow"
     assert " ".join(text.text for _, text in lines[-2:]) == note
     assert {cell.style for line in lines[-2:] for cell in line} == {"dim"}
 
@@ -171,8 +206,9 @@ def test_header_lists_failing_services_first() -> None:
         ServiceStatus("default", name, "a", True, {"a": ServiceReport("default", name, state)})
         for name, state in (("beat", ServiceState.RUNNING), ("worker", ServiceState.FAILING))
     ]
-    lines = [row(rendered_lines(HEALTHY, services=each), "services")[11:] for each in (services, [], None)]
-    assert lines == ["worker is failing on a; beat is running on a", "none", "not reported by this agent"]
+    lines = [row(rendered_lines(HEALTHY, services=each), "services")[11:] for each in (services, None)]
+    assert lines == ["worker is failing on a; beat is running on a", "not reported by this agent"]
+    assert "services" not in "".join(rendered_lines(HEALTHY, services=[]))
 
 
 def test_late_poll_shows_neither_a_late_renewal_nor_silent_nodes() -> None:
