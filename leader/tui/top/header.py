@@ -66,7 +66,7 @@ class HeaderPriority(IntEnum):
     NOTE = auto()
     OTHER_PROBLEM = auto()
     FAULT = auto()
-    """The line of the nodes, servers or services, if one of them has a fault."""
+    """The line of the nodes, servers, services or safeguards, if one of them has a fault or is off."""
     ROUTINE = auto()
     DETAIL = auto()
 
@@ -143,8 +143,9 @@ def _notes(verdict: Verdict, width: int, max_lines: int) -> HeaderPart:
 def _cluster_parts(data: DashboardHeaderData, width: int) -> Iterator[HeaderPart]:
     """Yield a line each for the nodes, the Redis servers, any services and the safeguards."""
 
-    def part(title: str, content: ScreenLine, hint: str = "") -> HeaderPart:
-        priority = HeaderPriority.FAULT if any(text.style for text in content) else HeaderPriority.ROUTINE
+    def part(title: str, content: ScreenLine, hint: str = "", *, has_fault: bool = False) -> HeaderPart:
+        has_fault = has_fault or any(text.style for text in content)
+        priority = HeaderPriority.FAULT if has_fault else HeaderPriority.ROUTINE
         return HeaderPart(priority, [_titled_line(title, content, width, hint)])
 
     if data.agent.tolerates < 0:  # all else is unknown, and every other node would look silent
@@ -157,7 +158,8 @@ def _cluster_parts(data: DashboardHeaderData, width: int) -> Iterator[HeaderPart
     elif data.services:
         yield part("services", _services(data.services))
     if data.safeguards and not data.verdict.is_pending:
-        yield part("safeguards", _safeguards(data.safeguards), "  press g")
+        is_any_off = bool(data.safeguards.with_state(SafeguardState.OFF))
+        yield part("safeguards", _safeguards(data.safeguards), "  press g", has_fault=is_any_off)
 
 
 def _list(items: Iterable[StyledText]) -> ScreenLine:
