@@ -32,7 +32,7 @@ from tests.support.ports import free_port
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
 WIDTH, PAGE_WIDTH_PX = 106, 1120
-TOP_SIZE = (100, 14)
+TOP_SIZE = (100, 12)
 CRONTAB = """\
 SHELL=/usr/bin/leader-once
 * * * * *    root  LEADER_JOB=send-mail LEADER_OVERLAP=skip sleep 2

@@ -55,7 +55,8 @@ READ_LAYOUT = r"""
       + `text-decoration:${css.textDecorationLine}`;
     for (const node of element.childNodes) if (node instanceof Text) addLines(node, style);
   }
-  return {boxes, texts, drawings, height: document.body.getBoundingClientRect().height};
+  const {width, height} = document.body.getBoundingClientRect();
+  return {boxes, texts, drawings, width, height};
 })()
 """
 """Lists the backgrounds, the borders, the lines of text and the inline SVGs, with their positions."""
@@ -65,10 +66,9 @@ def page_as_svg(page: Page, url: str, width: int) -> str:
     """Load a page in a window of this width, and draw its text, backgrounds and borders."""
     page.open(url, width, "light")
     layout = page.value(READ_LAYOUT)
-    size = f"{width} {layout['height']:.0f}"
+    size = f"{layout['width']:.0f} {layout['height']:.0f}"
     elements = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {size}" font-family="{FAMILY}">',
-        '<rect width="100%" height="100%" rx="6" fill="#fff" stroke="#888"/>',
         *map(_box, layout["boxes"]),
         *map(_text, layout["texts"]),
         *layout["drawings"],
