@@ -115,7 +115,7 @@ peers: $(STAMP) ## compare leader with Redlock under real faults (MINUTES=n for 
 fuzz: $(STAMP) ## fuzz with a million each of API requests, Redis replies, shell lines and crontabs (COUNT=n; ONLY=crontabs)
 	@$(BIN)/python -m tests.fuzz --count $(or $(COUNT),1000000) --jobs 2 $(if $(ONLY),--only $(ONLY))
 
-bench: $(STAMP) ## benchmark against similar tools: one table, in about 130 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
+bench: $(STAMP) ## benchmark against similar tools: one table, in about 150 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
 	@$(BIN)/python -m tests.benchmarks $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(if $(OUT),--out $(OUT)) \
 	  $(if $(WITHIN),--within $(WITHIN)) $(if $(MINUTES),--minutes $(MINUTES)) $(PARTS)
 

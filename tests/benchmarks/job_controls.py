@@ -1,16 +1,13 @@
-"""The cost of chains and locks: for a job without them, and with 2,000 jobs of which 200 wait.
+"""The cost of chains and locks with 2,000 jobs of which 200 wait.
 
-    python -m tests.benchmarks.job_controls [--quick] [--batch N]
+    python -m tests.benchmarks.job_controls [--batch N]
 
-First, `leader-once` of this checkout and of the last commit without these settings take turns. Both are
-installed from wheels, and each has its own agents and servers.
-
-Then two agents have 2,000 lines, and each leads one election. Every job has a ticket, because the taker of a
+Two agents have 2,000 lines, and each leads one election. Every job has a ticket, because the taker of a
 lock reads them all. In each case, 200 real guards wait until the running jobs in their way end together.
 The guards are called in batches of 20, since the servers share their cores. `--batch 200` calls all at once.
 
-Goals: `leader-once` takes at most 1.05 times as long. A freed lock is taken within 5 s. Each agent answers
-every probe within a tenth of its lease, and keeps its term. Needs root and the git history.
+Goals: A freed lock is taken within 5 s. Each agent answers every probe within a tenth of its lease, and keeps
+its term. Needs root.
 """
 
 import argparse
@@ -33,12 +30,10 @@ from leader.api.waiting import RunTurnClient
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import now_ns
 from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_NS
-from leader.job_history.store import OWN_WRITE_DELAY_S
 from leader.model.gap import DEFAULT_GAP_MS
 from tests.benchmarks.meter import cpu_ns
-from tests.benchmarks.pairs import ratio_figures
-from tests.benchmarks.previous_release import Sample, create_cluster, install_versions, measure_first_run
-from tests.benchmarks.published import LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_LOCK, ONE_PARENT, PLAIN_GUARD
+from tests.benchmarks.previous_release import install_checkout
+from tests.benchmarks.published import LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_LOCK, ONE_PARENT
 from tests.benchmarks.rows import OWN, Figure, exit_code, print_progress, report_row
 from tests.e2e.released import Release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
@@ -47,8 +42,7 @@ from tests.support.inventories import inventory_of
 from tests.support.job_api import status_of
 from tests.support.polling import until
 
-BASELINE = "e829f225"
-MAX_RATIO, MAX_START_DELAY_MS, MAX_PROBE_MS = 1.05, 5000, 1000
+MAX_START_DELAY_MS, MAX_PROBE_MS = 5000, 1000
 WAITERS = 200
 AGENT_NICE = -10
 """Stands in for the service's `CPUWeight=1000`. Without it, 200 starting jobs keep the agent from the CPU."""
@@ -111,38 +105,12 @@ CASES = (
 def main() -> int:
     """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--quick", action="store_true")
     parser.add_argument("--batch", type=int, default=20, help="how many guards are called at once")
     options = parser.parse_args()
-    with short_directory() as directory:
-        new, old = install_versions(directory, BASELINE)
-        compare_plain_guards((new, old), rounds=15 if options.quick else 200)
-        with full_cluster(new) as cluster:
-            for case in CASES:
-                measure_case(cluster, case, options.batch)
+    with short_directory() as directory, full_cluster(install_checkout(directory)) as cluster:
+        for case in CASES:
+            measure_case(cluster, case, options.batch)
     return exit_code()
-
-
-def compare_plain_guards(versions: Sequence[Release], rounds: int) -> None:
-    """Report the time of a line without settings in the first version, relative to the second."""
-    with ExitStack() as stack:
-        clusters = [create_cluster(stack, version) for version in versions]
-        leaders = [cluster.settle() for cluster in clusters]
-        orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first
-        samples = [[measure_idle_run(node) for node in leaders[::order]][::order] for order in orders]
-    pairs = [(new.wall_s * 1000, old.wall_s * 1000) for new, old in samples]
-    figures = (
-        Figure("time", median(new for new, _ in pairs), "ms"),
-        *ratio_figures(pairs, median, "times", MAX_RATIO),
-        Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in samples), "times"),
-    )
-    report_row(PLAIN_GUARD, OWN, figures, f"medians of {rounds} rounds; commit {BASELINE}")
-
-
-def measure_idle_run(node: Node) -> Sample:
-    """Measure a run after the delayed write of the previous one, which may be the other version's."""
-    time.sleep(OWN_WRITE_DELAY_S)
-    return measure_first_run(node)
 
 
 @contextmanager

@@ -18,6 +18,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from pathlib import Path
 
+from leader.api.client import Client
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from leader.tui.decode import read_history
@@ -129,10 +130,11 @@ def report_results(burden: Stressor, minutes: float, clusters: dict[int, Cluster
 
 def lost_leaderships(cluster: Cluster) -> tuple[int, int]:
     """Return the number of ended leaderships and the milliseconds without a leader, from node histories."""
+    # The stress delays these requests too. Their response time is not what is measured.
     gaps = {
         view.term: view.gap_ms or 0
         for node in cluster.nodes.values()
-        for view in read_history(node.client.history()).leaderships
+        for view in read_history(Client(node.socket_path, timeout=PROGRESS_INTERVAL_S).history()).leaderships
         if view.ended
     }
     return len(gaps), sum(gaps.values())

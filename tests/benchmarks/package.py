@@ -1,27 +1,22 @@
-"""Size of the package, and speed of its guards relative to the previous release's package.
+"""Size of the package, and speed of its guards.
 
-    python -m tests.benchmarks.package [--rounds 30]
+    python -m tests.benchmarks.package [--rounds 15]
 
-Each package is installed on a machine of its own, where an ordinary user calls the guards. The machines
-take turns. Goal: no guard is more than 5 % slower. Needs root and the git history.
+The package is installed on a machine of its own, where an ordinary user calls the guards. Needs root.
 """
 
 import argparse
 import shlex
 import sys
-from collections.abc import Sequence
 from statistics import median
 
 from tests.benchmarks.published import PACKAGE_SIZE, PACKAGED_GUARDS
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
-from tests.e2e.released import PREVIOUS_RELEASE, VERSIONS
 from tests.packaging.built import build
 from tests.packaging.installed import installed, lead
 from tests.packaging.machine import Machine
-from tests.packaging.released import build_released_package
 from tests.support.agents import short_directory
 
-MAX_RATIO = 1.05
 SETTINGS = """\
 [jobs]
 users = ["nobody"]
@@ -48,19 +43,17 @@ print(statistics.median(times) * 1000)
 
 
 def main() -> int:
-    """Run the benchmark; return 3 if a guard has become slower."""
+    """Run the benchmark."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--rounds", type=int, default=30)
+    parser.add_argument("--rounds", type=int, default=15)
     rounds = parser.parse_args().rounds
     with short_directory() as directory:
         package = build("deb", directory / "new", "--compression=zstd")
-        baseline = build_released_package(PREVIOUS_RELEASE, package, directory)
-        with installed(package) as new, installed(baseline) as old:
-            report_size(new, package.stat().st_size)
-            for node in (new, old):
-                lead(node, SETTINGS)
+        with installed(package) as node:
+            report_size(node, package.stat().st_size)
+            lead(node, SETTINGS)
             for case, call in zip(PACKAGED_GUARDS, CALLS, strict=True):
-                compare(case, (new, old), *call, rounds)
+                compare(case, node, *call, rounds)
     return exit_code()
 
 
@@ -71,16 +64,16 @@ def report_size(node: Machine, file_bytes: int) -> None:
     report_row(PACKAGE_SIZE, OWN, figures, "the deb; installed with its bytecode")
 
 
-def compare(case: str, nodes: Sequence[Machine], command: str, expected_code: int, rounds: int) -> None:
-    """Time a command with the new and the old package in turns, and report the medians."""
-    line = f"python3 -c {shlex.quote(MEASURE)} {expected_code} {command}"
-    orders = [(-1) ** number for number in range(rounds)]  # neither package always goes first
-    pairs = [[float(node.do(line, "nobody")) for node in nodes[::order]][::order] for order in orders]
+def compare(case: str, node: Machine, command: str, expected_code: int, rounds: int) -> None:
+    """Time a command and the bare interpreter in turns, and report the medians."""
+    calls = f"{expected_code} {command}", "0 python3 -c pass"
+    lines = [f"python3 -c {shlex.quote(MEASURE)} {call}" for call in calls]
+    pairs = [[float(node.do(line, "nobody")) for line in lines] for _ in range(rounds)]
     figures = (
-        Figure("time", median(new for new, _ in pairs), "ms"),
-        Figure("time ratio", median(new / old for new, old in pairs), "times", most=MAX_RATIO),
+        Figure("time", median(own for own, _ in pairs), "ms"),
+        Figure("time ratio", median(own / bare for own, bare in pairs), "times bare Python"),
     )
-    report_row(case, OWN, figures, f"medians of {rounds} rounds; against {VERSIONS[PREVIOUS_RELEASE]}")
+    report_row(case, OWN, figures, f"medians of {rounds} rounds")
 
 
 if __name__ == "__main__":

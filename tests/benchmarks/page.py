@@ -9,9 +9,10 @@ from tests.benchmarks.runs import Run
 TEMPLATE = """\
 # Benchmarks
 
-`make bench` takes about 130 minutes and writes this page. It needs root, and the Debian packages etcd-server,
+`make bench` takes about 150 minutes and writes this page. It needs root, and the Debian packages etcd-server,
 etcd-client, nftables and apache2-utils. All figures are in `data/`. The guide counts
-[missed and repeated runs](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
+[missed and repeated runs](../../leader/manual/guide/measurements.md), and
+[FAULT_RUNS.md](FAULT_RUNS.md) has the longer runs under faults. Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
 
 ![Bar charts of the main comparisons](results.svg)
@@ -45,7 +46,6 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 {others}
 
 - Each kind of stress lasts 15 minutes, beside other load, at leases of 1, 2, 5 and 10 s.
-- A restarted server has returned when it holds the leader's lease again. It was down for up to one 2 s lease.
 - Most commands load typer, of which the packages contain an older version than pip installs. The guards
   do not load it.
 {notes}

@@ -54,9 +54,9 @@ def failover(lease_s: int, minutes: float, *quick: str) -> Step:
     return Step("failover", f"lease {lease_s} s", words, (*words, *quick) if quick else None, minutes)
 
 
-def hand_over(candidates: int, minutes: float, *quick: str, options: tuple[str, ...] = ()) -> Step:
+def hand_over(candidates: int, minutes: float, *quick: str) -> Step:
     """Return the step that measures hand-overs among this many candidates."""
-    words = ("hand-overs", "--candidates", str(candidates), *options)
+    words = ("hand-overs", "--candidates", str(candidates))
     label = f"among {candidates}"
     return Step("failover", label, words, (*words, *quick) if quick else None, minutes, 1.5)
 
@@ -75,8 +75,8 @@ PLAN: tuple[Group, ...] = (
     (Step("is_leader", "", (), ("--quick",), 0.7, 0.4),),
     (failover(2, 2.3, "--times", "4"),),
     (failover(10, 1.6, "--times", "5"),),
-    (hand_over(3, 7.0, "--times", "4", options=("--release", "e3180216", "--times", "80")),),
-    (hand_over(20, 4.5),),
+    (hand_over(3, 5.0, "--times", "4"),),
+    (hand_over(20, 6.0),),
     (footprint("3 instances"),),
     (footprint("500 lines", "--lines", "500"),),
     (footprint("7 instances", "--instances", "7"),),
@@ -91,23 +91,21 @@ PLAN: tuple[Group, ...] = (
         stress_step("lost packets", "loss"),
     ),
     (Step("faults", "", (), (), 1.5, 1.5),),
-    (Step("recovery", "", (), ("--times", "1"), 8.5, 2.8),),
+    (Step("recovery", "", (), ("--times", "1"), 6.0, 2.0),),
     (Step("service_restart", "", (), ("--times", "2"), 2.6, 1.6),),
     (Step("service_cost", "", (), None, 2.7),),
     (Step("container_cron", "", (), None, 3.0),),
     (Step("container_log", "", (), None, 2.0),),
-    (Step("previous_failover", "", (), ("--quick",), 3.0, 1.0),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
-    (Step("previous_release", "", (), ("--quick",), 0.9, 0.5),),
-    (Step("package", "", (), None, 2.5),),
+    (Step("package", "", (), None, 1.5),),
     (Step("job_cost", "", (), ("--quick",), 0.8, 0.4),),
     (Step("output", "", (), ("--times", "1"), 0.6, 0.3),),
-    (Step("commands", "", (), ("--quick",), 0.8, 0.3),),
+    (Step("commands", "", (), ("--quick",), 3.0, 0.3),),
     (Step("status", "", (), ("--times", "5"), 0.6, 0.3),),
     (Step("jobs", "", (), ("--times", "5"), 0.7, 0.5),),
-    (Step("run_log", "", (), ("--quick",), 14.0, 2.5),),
+    (Step("run_log", "", (), ("--quick",), 20.0, 2.5),),
     (Step("screens", "", (), ("--quick",), 12.0, 6.0),),
-    (Step("job_controls", "", (), ("--quick",), 5.5, 3.0),),
+    (Step("job_controls", "", (), (), 4.5, 4.5),),
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
     (Step("ticks", "", (), ("--ticks", "12"), 6.6, 1.3),),

@@ -25,7 +25,6 @@ from tests.benchmarks.nodes import POLL_S, Cluster
 from tests.benchmarks.own import TIMEOUT_S, measure_failover_ms, own_cluster
 from tests.benchmarks.pairs import Pairs, ratio_figures, spread
 from tests.benchmarks.previous_release import MAX_RATIO, install_versions
-from tests.benchmarks.published import AGAINST_RELEASE
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.released import PREVIOUS_RELEASE, Release
 from tests.support.agents import short_directory
@@ -59,7 +58,7 @@ def report(case: str, pairs: Pairs) -> None:
         *ratio_figures(pairs, fmean, "times", MAX_RATIO),
     )
     how = f"means of {len(pairs)} rounds; release {PREVIOUS_RELEASE}"
-    report_row(AGAINST_RELEASE.format(case), OWN, figures, how)
+    report_row(case, OWN, figures, how)
 
 
 def cluster_of(version: Release) -> AbstractContextManager[tuple[Cluster, LocalRedisServers]]:

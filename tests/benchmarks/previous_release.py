@@ -9,9 +9,9 @@ Goal: neither command is slower, within 10 % for noise. Needs the git history.
 import argparse
 import os
 import resource
-import shutil
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -68,9 +68,14 @@ def main() -> int:
 
 def install_versions(directory: Path, release: str = PREVIOUS_RELEASE) -> tuple[Release, Release]:
     """Install this checkout and a release, and return them in that order."""
-    old, new = install_release(directory, release), Release(PROJECT, install(directory / "new"))
-    shutil.copy(old.library / "dependencies.pth", new.library)
-    return new, old
+    return install_checkout(directory), install_release(directory, release)
+
+
+def install_checkout(directory: Path) -> Release:
+    """Install this checkout from a wheel, as users do."""
+    version = Release(PROJECT, install(directory / "new"))
+    (version.library / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+    return version
 
 
 def create_cluster(stack: ExitStack, release: Release, more: str = "") -> Cluster:
@@ -91,9 +96,9 @@ def compare(
     rounds: int,
     max_ratio: float | None = MAX_RATIO,
     *,
-    release: str = PREVIOUS_RELEASE,
+    baseline: str = f"release {PREVIOUS_RELEASE}",
 ) -> None:
-    """Measure this version's node and the release's in turns, and report the medians."""
+    """Measure a node and the baseline's node in turns, and report the medians."""
     orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first
     pairs = [[measure(node) for node in nodes[::order]][::order] for order in orders]
     figures = (
@@ -101,7 +106,7 @@ def compare(
         Figure("time ratio", median(new.wall_s / old.wall_s for new, old in pairs), "times", most=max_ratio),
         Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in pairs), "times"),
     )
-    report_row(f"{case}, against the release", OWN, figures, f"medians of {rounds} rounds; release {release}")
+    report_row(case, OWN, figures, f"medians of {rounds} rounds; against {baseline}")
 
 
 def read_clocks(node: Node) -> Sample:

@@ -23,7 +23,6 @@ RECOVERY, RESTART, PAUSE = (
     "a restart of all servers",
     "a 2 s pause of all servers",
 )
-AGAINST_RELEASE = "{}, against the release"
 PACKAGE_SIZE = "size of the package"
 PACKAGED_GUARDS = (
     "Packaged `is-leader` on the leader",
@@ -31,7 +30,6 @@ PACKAGED_GUARDS = (
     "Packaged `leader-once`",
 )
 DAEMON_CRASH, SAME_NODE, OTHER_NODE = "crash of a daemon", "same node", "other node"
-PLAIN_GUARD = "`leader-once` without settings"
 ONE_LOCK = "200 wait for one lock"
 LOCK_ON_TWO_NODES = "200 wait for one lock, on two nodes"
 MANY_LOCKS = "200 wait for 200 locks that another node frees together"
@@ -40,9 +38,7 @@ ONE_PARENT = "200 wait for one parent on another node"
 COMPARISONS = (
     PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
     PublishedRow("Failover after a crash, 10 s lease", "failover-lease-10-s", CRASH.format(10), LATENCY),
-    PublishedRow(
-        "Planned hand-over, 3 nodes", "failover-among-3", HAND_OVER.format(3), (*LATENCY, "time ratio")
-    ),
+    PublishedRow("Planned hand-over, 3 nodes", "failover-among-3", HAND_OVER.format(3), LATENCY),
     PublishedRow("Planned hand-over, 20 nodes", "failover-among-20", HAND_OVER.format(20), LATENCY),
     *(
         PublishedRow(
@@ -82,35 +78,8 @@ COMPARISONS = (
 )
 OTHERS = (
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
-    PublishedRow(
-        "Time of `leader-once`, against version 0.5.0",
-        "previous-release",
-        "`leader-once`, first run of a job, against the release",
-        ("time ratio",),
-    ),
-    PublishedRow(
-        "The same for `leader once` and a job with a full history",
-        "previous-release",
-        "`leader once`, job with a full history, against the release",
-        ("time ratio",),
-    ),
-    *(
-        PublishedRow(
-            f"Time of a {label}, against version 0.5.0",
-            "previous-failover",
-            AGAINST_RELEASE.format(case),
-            ("time", "time ratio"),
-        )
-        for label, case in (
-            ("failover", "failover"),
-            ("restarted server's return", "return of a server"),
-        )
-    ),
     PublishedRow("Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed")),
-    *(
-        PublishedRow(f"{case}, against the previous release", "package", case, ("time", "time ratio"))
-        for case in PACKAGED_GUARDS
-    ),
+    *(PublishedRow(case, "package", case, ("time",)) for case in PACKAGED_GUARDS),
     PublishedRow(
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
     ),
@@ -184,19 +153,32 @@ OTHERS = (
     ),
     *(
         PublishedRow(
-            f"`leader-once` with `log_output` and {output}, against version 0.5.0",
+            f"`leader-once` with `log_output` and {output}, against a run without that setting",
             "run-log",
-            AGAINST_RELEASE.format(f"`leader-once` with {output}"),
+            f"`leader-once` with {output}",
             ("time ratio",),
         )
         for output in ("no output", "1 kB of output", "170 kB of output")
     ),
+    PublishedRow(
+        "Extra memory of an agent with a full run log",
+        "run-log",
+        "agent with a full log, after queries and trimming",
+        ("extra RSS",),
+    ),
+    PublishedRow(
+        "`leader job runs` then, against `leader jobs`",
+        "run-log",
+        "`leader job runs`, against `leader jobs`",
+        ("time", "time ratio"),
+    ),
+    PublishedRow("A new node copies that log", "run-log", "a new node copies a full log", ("time",)),
     *(
         PublishedRow(
-            f"CPU of `leader top` with 2,000 jobs, {case}, against the jobs pane of version 0.5.0",
+            f"CPU of `leader top` with 2,000 jobs, {case}",
             "screens",
             f"`leader top` with 2,000 jobs, {case}",
-            ("CPU ratio",),
+            ("CPU",),
         )
         for case in ("idle", "5 runs a second")
     ),
@@ -209,12 +191,6 @@ OTHERS = (
         )
         for case in ("`leader top`", "the page")
     ),
-    PublishedRow(
-        f"Time of {PLAIN_GUARD}, against the last commit without chains and locks",
-        "job-controls",
-        PLAIN_GUARD,
-        ("time", "time ratio"),
-    ),
     *(
         PublishedRow(
             f"Delay of a start with 2,000 jobs, of which {case}",
@@ -225,6 +201,7 @@ OTHERS = (
         for case in (ONE_LOCK, LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_PARENT)
     ),
     PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
+    PublishedRow("The same in a pipe", "jobs", "500 jobs against 50, piped"),
     PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
     PublishedRow(
         "The same with generated data for 50 elections and 200 nodes", "status", "50 x 200 on a terminal"

@@ -8,8 +8,6 @@ etcd keeps its data. Both systems have three servers and a 2 s lease, and each h
 The time runs from the end of the outage (SIGCONT, or the start of the server processes) until a client
 reports a leadership that then lasts. It is 0 if the leader from before the outage never gave up.
 An `etcdctl lock` that exits after losing its lease is restarted at once.
-
-Version 0.4.0 is measured too, which needs the git history. Both versions are installed from wheels.
 """
 
 import argparse
@@ -29,11 +27,8 @@ from tests.benchmarks import etcd
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import started
 from tests.benchmarks.peers import Peers
-from tests.benchmarks.previous_release import install_versions
 from tests.benchmarks.published import PAUSE, RECOVERY, RESTART
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
-from tests.e2e.released import Release
-from tests.support.agents import short_directory
 from tests.support.tls_quorum import TlsQuorum, tls_quorum, tls_url
 
 LEASE_S = 2
@@ -44,7 +39,6 @@ STABLE_S = LEASE_S + 1.0
 TIMEOUT_NS = 60 * SECOND_NS
 POLL_S = 0.25
 LOCK = "recovery"
-RELEASE, RELEASE_NAME = "4214a6f6", "version 0.4.0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,24 +58,21 @@ def main() -> int:
     parser.add_argument("--clients", type=int, nargs="+", default=[3, 30])
     parser.add_argument("--times", type=int, default=5)
     options = parser.parse_args()
-    with short_directory() as directory:
-        versions = install_versions(directory, RELEASE)
-        for clients in options.clients:
-            new, old = (measure(agents(version, clients), options.times) for version in versions)
-            peer = measure(etcd_locks(clients), options.times) if etcd.is_installed() else {}
-            for outage in OUTAGES_S:
-                report(RECOVERY.format(outage, clients), new[outage], old[outage], peer.get(outage))
+    for clients in options.clients:
+        own = measure(agents(clients), options.times)
+        peer = measure(etcd_locks(clients), options.times) if etcd.is_installed() else {}
+        for outage in OUTAGES_S:
+            report(RECOVERY.format(outage, clients), own[outage], peer.get(outage))
     return exit_code()
 
 
-def report(case: str, own_ms: list[float], release_ms: list[float], etcd_ms: list[float] | None) -> None:
+def report(case: str, own_ms: list[float], etcd_ms: list[float] | None) -> None:
     """Report each system's times. The goal is a leader within three leases."""
     p50, _, worst, count = latency_figures(own_ms)
     figures = [p50, Figure(worst.name, worst.value, worst.unit, most=3 * LEASE_S * 1000), count]
     if etcd_ms and median(etcd_ms):
         figures.append(Figure("ratio", median(own_ms) / median(etcd_ms), "times etcd"))
     report_row(case, OWN, figures, "`leader agent` with TLS and a password; the servers persist nothing")
-    report_row(case, RELEASE_NAME, latency_figures(release_ms), f"the same with release {RELEASE}")
     if etcd_ms:
         how = (
             f"`etcdctl lock --ttl={LEASE_S} NAME` with TLS; {etcd_ms.count(0)} times the leader never gave up"
@@ -147,11 +138,11 @@ class AgentObserver:
 
 
 @contextmanager
-def agents(release: Release, count: int) -> Iterator[System]:
-    """Run agents of one version on three Redis servers."""
+def agents(count: int) -> Iterator[System]:
+    """Run agents on three Redis servers."""
     with tempfile.TemporaryDirectory(prefix="lb-") as directory, tls_quorum(Path(directory)) as quorum:
         urls = [tls_url(port) for port in quorum.ports]
-        cluster = Cluster(Path(directory), urls, f"{LEASE_S}s", quorum.settings(), release.command)
+        cluster = Cluster(Path(directory), urls, f"{LEASE_S}s", quorum.settings())
         with started(cluster, count):
             observer = AgentObserver(cluster)
             yield System(quorum, observer.wait, observer.stable_leader_since)

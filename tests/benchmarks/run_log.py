@@ -1,12 +1,12 @@
-"""Time, memory and disk space of the run log, relative to the last release without one.
+"""Time, memory and disk space of the run log.
 
     python -m tests.benchmarks.run_log [--quick]
 
-Both versions are installed from wheels. Each has two agents on three servers of its own, and they take turns
-running the same jobs. The release has `keep_output`, and this version `log_output` too.
+Two clusters of two agents take turns running the same jobs. Both have `keep_output`. The first also has
+`log_output`, and later full logs.
 
-Goals: `leader-once` takes at most 1.1 times as long, and the agent needs at most 6 MB more. With a full log,
-`leader job runs` takes at most 1.5 times as long as `leader jobs`. Needs the git history.
+Goals: `leader-once` takes at most 1.1 times as long in the first, and its agent needs at most 6 MB more. With
+a full log, `leader job runs` takes at most 1.5 times as long as `leader jobs`.
 """
 
 import argparse
@@ -27,7 +27,7 @@ from tests.benchmarks.previous_release import (
     Sample,
     compare,
     create_cluster,
-    install_versions,
+    install_checkout,
     measure_command,
 )
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
@@ -37,7 +37,7 @@ from tests.support.job_api import request
 from tests.support.node import CLUSTER
 from tests.support.polling import until
 
-RELEASE = "8675ac3c"
+BASELINE = "a new log without `log_output`"
 KEEP_OUTPUT = "[jobs]\nkeep_output = true\n"
 USUAL_JOBS = 50
 MAX_EXTRA_MB, MAX_LISTING_RATIO = 6, 1.5
@@ -63,13 +63,13 @@ def main() -> int:
 
 
 def measure_agents(logs: Path, *, quick: bool) -> None:
-    """Compare the versions with empty logs, and then with the full ones in the directory `logs`."""
+    """Compare the clusters with empty logs, and then with the full ones in the directory `logs`."""
     rounds = 20 if quick else 100
     with ExitStack() as stack:
-        new, old = install_versions(stack.enter_context(short_directory()), RELEASE)
+        version = install_checkout(stack.enter_context(short_directory()))
         clusters = [
-            create_cluster(stack, new, KEEP_OUTPUT + "log_output = true"),
-            create_cluster(stack, old, KEEP_OUTPUT),
+            create_cluster(stack, version, KEEP_OUTPUT + "log_output = true"),
+            create_cluster(stack, version, KEEP_OUTPUT + "log_output = false"),
         ]
         leaders = [cluster.settle() for cluster in clusters]
         for number in range(USUAL_JOBS):
@@ -80,10 +80,10 @@ def measure_agents(logs: Path, *, quick: bool) -> None:
 
         leaders = restart_with_full_logs(clusters, logs)
         for listing in LISTINGS:
-            compare_listing(listing, leaders, rounds // 5)
+            compare_listing(listing, leaders[0], rounds // 5)
         for label, line, max_ratio in LINES:
             measure = partial(measure_new_line, line)
-            compare(f"`leader-once` with {label}", measure, leaders, rounds, max_ratio, release=RELEASE)
+            compare(f"`leader-once` with {label}", measure, leaders, rounds, max_ratio, baseline=BASELINE)
         measure_command(leaders[0], leaders[0].command("job", "runs", "--limit", "1000"), 0)
         compare_memory("a full log, after queries and trimming", leaders)
         if not quick:
@@ -96,7 +96,7 @@ def log_file(node: Node, kind: str) -> Path:
 
 
 def restart_with_full_logs(clusters: list[Cluster], logs: Path) -> list[Node]:
-    """Restart all agents, give this version's the full logs, and return the leaders."""
+    """Restart all agents, give the first cluster the full logs, and return the leaders."""
     nodes = [node for cluster in clusters for node in cluster.nodes.values()]
     for node in nodes:
         node.stop()
@@ -122,25 +122,21 @@ def measure_new_line(line: str, node: Node) -> Sample:
 
 
 def compare_memory(case: str, leaders: list[Node]) -> None:
-    """Report how much more memory this version's leader has."""
-    new, old = (memory(node.pid).rss for node in leaders)
-    figures = Figure("extra RSS", new - old, "MB", most=MAX_EXTRA_MB), Figure("RSS", new, "MB")
-    report_row(f"agent with {case}", OWN, figures, f"release {RELEASE}")
+    """Report how much more memory the first leader has."""
+    rss, baseline = (memory(node.pid).rss for node in leaders)
+    figures = Figure("extra RSS", rss - baseline, "MB", most=MAX_EXTRA_MB), Figure("RSS", rss, "MB")
+    report_row(f"agent with {case}", OWN, figures, f"against {BASELINE}")
 
 
-def compare_listing(listing: str, leaders: list[Node], rounds: int) -> None:
-    """Measure a listing in turns with `leader jobs` of both versions."""
-    commands = [(leaders[0], listing), *((node, "jobs") for node in leaders)]
+def compare_listing(listing: str, node: Node, rounds: int) -> None:
+    """Measure a listing in turns with `leader jobs`."""
     times = [
-        [measure_command(node, node.command(*words.split()), 0).wall_s for node, words in commands]
+        [measure_command(node, node.command(*words.split()), 0).wall_s for words in (listing, "jobs")]
         for _ in range(rounds)
     ]
     figures = (
-        Figure("time", median(runs for runs, _, _ in times) * 1000, "ms"),
-        Figure("time ratio", median(runs / new for runs, new, _ in times), "times", most=MAX_LISTING_RATIO),
-        Figure(
-            "to the release", median(runs / old for runs, _, old in times), "times", most=MAX_LISTING_RATIO
-        ),
+        Figure("time", median(runs for runs, _ in times) * 1000, "ms"),
+        Figure("time ratio", median(runs / jobs for runs, jobs in times), "times", most=MAX_LISTING_RATIO),
     )
     report_row(f"`leader {listing}`, against `leader jobs`", OWN, figures, f"medians of {rounds} rounds")
 

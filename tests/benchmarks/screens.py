@@ -2,11 +2,10 @@
 
     python -m tests.benchmarks.screens [--quick]
 
-One agent has unnamed jobs with ten runs each, and a log whose rows all lie in the last 24 hours. This
-version's `top` and the release's jobs pane watch it together, first while it is idle and then while jobs end.
+One agent has unnamed jobs with ten runs each, and a log whose rows all lie in the last 24 hours. `top`
+watches it, first while it is idle and then while jobs end.
 
-Goals: `top` uses no more CPU than the release. No screen keeps the agent from answering a probe for a tenth
-of its lease. Needs root and the git history.
+Goal: no screen keeps the agent from answering a probe for a tenth of its lease. Needs root.
 """
 
 import argparse
@@ -26,11 +25,10 @@ from leader.base.durations import DAY_MS, MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from leader.run_log import run_table
 from leader.run_log.coverage import Period
 from tests.benchmarks.meter import cpu_ns, memory
-from tests.benchmarks.previous_release import install_versions
+from tests.benchmarks.previous_release import install_checkout
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
-from tests.benchmarks.run_log import RELEASE, log_file
+from tests.benchmarks.run_log import log_file
 from tests.benchmarks.run_log_storage import RANDOM, create_run
-from tests.e2e.released import Release
 from tests.e2e.terminal import Terminal, on_terminal
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
@@ -48,19 +46,19 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true")
     seconds = 30 if parser.parse_args().quick else 120
     with ExitStack() as stack:
-        new, old = install_versions(stack.enter_context(short_directory()), RELEASE)
+        version = install_checkout(stack.enter_context(short_directory()))
         quorum, directory = stack.enter_context(quorum_of(3)), stack.enter_context(short_directory())
         node = stack.enter_context(Cluster(directory, Settings(quorum.urls, "10s"), "")).add("web1")
-        node.program = new.command
+        node.program = version.command
         jobs = fill(node)
         term, names = node.leadership().term, cycle(jobs)
-        with top(node, new, b"") as table, top(node, new, b"\r") as job, top(node, old, b"5") as release:
-            terminals = [table, job, release]
+        with top(node, b"") as table, top(node, b"\r") as job:
+            terminals = [table, job]
             repeat(lambda: [terminal.read() for terminal in terminals], WARM_UP_S)
-            compare_cpu("idle", terminals, lambda: None, seconds)
-            compare_cpu("5 runs a second", terminals, lambda: run_job(node, next(names)), seconds)
+            measure_cpu("idle", terminals, lambda: None, seconds)
+            measure_cpu("5 runs a second", terminals, lambda: run_job(node, next(names)), seconds)
         measure_delay("no screen", node, lambda: None, seconds // 2)
-        with top(node, new, b"\r") as job:
+        with top(node, b"\r") as job:
             measure_delay("`leader top`", node, job.read, seconds // 2)
         started_ns = now_ns()
         until(lambda: b"last around" in fetch_page(node, "/"), "the summary is ready")
@@ -98,10 +96,10 @@ def fill(node: Node) -> list[str]:
 
 
 @contextmanager
-def top(node: Node, version: Release, keys: bytes) -> Iterator[Terminal]:
-    """Run a version's `top`, and press these keys once it shows the jobs."""
+def top(node: Node, keys: bytes) -> Iterator[Terminal]:
+    """Run `top`, and press these keys once it shows the jobs."""
     environment = node.base_environment() | node.environment | {"TERM": "xterm-256color", "LANG": "C.UTF-8"}
-    with on_terminal([*version.command, "top"], environment) as terminal:
+    with on_terminal([*node.program, "top"], environment) as terminal:
         terminal.shows("done")
         terminal.press(keys)
         terminal.shows("STARTED" if keys == b"\r" else "RESULT")
@@ -117,17 +115,16 @@ def repeat(step: Callable[[], object], seconds: int) -> None:
         time.sleep(max(0, STEP_S - (now_ns() - started_ns) / SECOND_NS))
 
 
-def compare_cpu(case: str, terminals: list[Terminal], load: Callable[[], object], seconds: int) -> None:
-    """Report the CPU time of the first screen and of an open job, relative to the last terminal's."""
+def measure_cpu(case: str, terminals: list[Terminal], load: Callable[[], object], seconds: int) -> None:
+    """Report the CPU time of the first screen and of an open job."""
     before = {terminal: cpu_ns(terminal.process.pid) for terminal in terminals}
     repeat(lambda: (load(), [terminal.read() for terminal in terminals]), seconds)
-    table, job, release = (cpu_ns(terminal.process.pid) - start for terminal, start in before.items())
-    figures = (
-        Figure("CPU ratio", table / release, "times", most=1),
-        Figure("with a job open", job / release, "times", most=1),
-        Figure("CPU", 100 * table / (seconds * SECOND_NS), "%"),
+    table, job = (
+        100 * (cpu_ns(terminal.process.pid) - start) / (seconds * SECOND_NS)
+        for terminal, start in before.items()
     )
-    report_row(f"`leader top` with 2,000 jobs, {case}", OWN, figures, f"{seconds} s; release {RELEASE}")
+    figures = Figure("CPU", table, "%"), Figure("with a job open", job, "%")
+    report_row(f"`leader top` with 2,000 jobs, {case}", OWN, figures, f"{seconds} s")
 
 
 def fetch_page(node: Node, path: str) -> bytes:

@@ -31,18 +31,18 @@ def test_systems_get_the_same_pauses_in_varying_order() -> None:
 
 
 @pytest.mark.parametrize(
-    ("release_ms", "ratio", "verdict"), [(12.0, "1", "met"), (11.2, "1.07", "**missed**")]
+    ("release_ms", "ratio", "verdict"), [(12.0, "1", "reached"), (11.2, "1.07", "MISSED")]
 )
 def test_hand_over_row_shows_ratios_to_etcd_and_release(
     monkeypatch: pytest.MonkeyPatch, release_ms: float, ratio: str, verdict: str
 ) -> None:
-    """The release's version is stored with the figure, so the page cannot name another."""
+    """The release's version is stored with its figure. Only the ratio to etcd is for the page."""
     recorded: list[Row] = []
     monkeypatch.setattr(rows, "record", recorded.append)
     times_ms = {OWN: [11.0, 12.0, 90.0], RELEASE: [release_ms] * 3, ETCD: [10.0] * 3, SET_NX: [50.0] * 3}
     report_hand_overs(HAND_OVER.format(3), times_ms, "e3180216")
     (line,) = (line for line in page([RUN], recorded).splitlines() if "Planned hand-over" in line)
-    _, own, others, goals = line.strip("| ").split(" | ")
-    assert own == f"12 ms, p99 90 ms, 1.2 times etcd, {ratio} times version 0.6.0"
-    assert others.startswith(f"version 0.6.0: {release_ms:g} ms")
-    assert goals == f"≤ 1.5 times etcd: met; ≤ 1.05 times version 0.6.0: {verdict}"
+    _, own, _, goals = line.strip("| ").split(" | ")
+    assert (own, goals) == ("12 ms, p99 90 ms, 1.2 times etcd", "≤ 1.5 times etcd: met")
+    assert f"time ratio {ratio} times version 0.6.0" in str(recorded[0])
+    assert f"≤ 1.05 times version 0.6.0: {verdict}" in str(recorded[0])

@@ -22,7 +22,6 @@ from tests.benchmarks.rows import MISSED, OWN, Figure, Row, exit_code, latency_f
 from tests.benchmarks.runs import Run
 from tests.benchmarks.stable import lowest_lease
 from tests.benchmarks.table import group_by_case, ratios, render_table
-from tests.e2e.released import VERSIONS
 
 CASE = "crash of the leader, lease 2 s, 3 candidates"
 HOW = "`kill -9 a | b`"
@@ -92,14 +91,10 @@ def test_every_published_row_has_data() -> None:
         assert entry.figures[0] in {figure.name for figure in row.figures}
 
 
-def test_labels_name_the_release_that_was_measured() -> None:
-    """A new measurement uses the latest release, so its label must change with the data."""
-    methods = {row.case: row.how for row in load().rows if row.who == OWN}
-    entries = [entry for entry in OTHERS if "against version" in entry.label]
-    assert entries
-    for entry in entries:
-        commit = methods[entry.case].rpartition("release ")[2]
-        assert entry.label.endswith(VERSIONS[commit])
+def test_page_compares_with_no_earlier_version() -> None:
+    """It has today's figures and those of the peers."""
+    results = load()
+    assert "version 0." not in page(results.runs, results.rows)
 
 
 def test_rows_are_grouped_by_case_regardless_of_order() -> None:
