@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -38,10 +39,9 @@ def spin() -> None:
 
 
 def write(directory: Path) -> None:
-    """Write and fsync a file in an endless loop."""
-    path = directory / f"burden{os.getpid()}"
+    """Write and fsync files in an endless loop. They have no name, so none remains after SIGKILL."""
     while True:
-        with path.open("wb") as file:
+        with tempfile.TemporaryFile(dir=directory) as file:
             for _ in range(BLOCKS):
                 file.write(BLOCK)
             file.flush()

@@ -66,7 +66,8 @@ def report_size(node: Machine, file_bytes: int) -> None:
 
 def compare(case: str, node: Machine, command: str, expected_code: int, rounds: int) -> None:
     """Time a command and the bare interpreter in turns, and report the medians."""
-    calls = f"{expected_code} {command}", "0 python3 -c pass"
+    # The system's `python3` would also load the .pth files of its packages, which the guards do not.
+    calls = f"{expected_code} {command}", "0 /usr/lib/leader/bin/python -I -c pass"
     lines = [f"python3 -c {shlex.quote(MEASURE)} {call}" for call in calls]
     pairs = [[float(node.do(line, "nobody")) for line in lines] for _ in range(rounds)]
     figures = (
