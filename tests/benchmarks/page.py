@@ -45,7 +45,8 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 {others}
 
-- Each kind of stress lasts 15 minutes, beside other load, at leases of 1, 2, 5 and 10 s.
+- The four kinds of stress run together for 15 minutes, each at leases of 1, 2, 5 and 10 s. Their 48 agents
+  and 48 servers compete for the same cores, so the shortest lease depends on the machine.
 - Most commands load typer, of which the packages contain an older version than pip installs. The guards
   do not load it.
 {notes}
