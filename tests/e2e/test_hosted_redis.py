@@ -91,8 +91,9 @@ def test_server_that_cannot_vote_gets_one_sentence_with_its_cause(machines, serv
     assert node.run("leader wait --timeout 4s").code != 0
     (finding,) = (each for each in findings(node) if name in each["what"])
     assert (finding["code"], finding["what"][: len(fault)]) == (f"instance-{server.code}", fault)
-    (line,) = node.run(f"grep -F '{name}' /run/agent.log").said.splitlines()
-    assert fault in line
+    logged = node.run(f"grep -F '{name}' /run/agent.log").said
+    assert len(logged.splitlines()) == 1, logged
+    assert fault in logged
 
 
 def test_proxy_that_hides_an_unneeded_field_votes(machines):

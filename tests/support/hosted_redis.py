@@ -57,11 +57,18 @@ class HostedRedis(ThreadingTCPServer):
 
 
 class Relay(StreamRequestHandler):
-    """One client's connection."""
+    """One client's connection.
+
+    Like Redis and its clients, it turns off Nagle's algorithm. It forwards a pipeline command by command, so
+    the second would wait 40 ms for a delayed ACK. That is a fifth of the request timeout at a 2 s lease.
+    """
+
+    disable_nagle_algorithm = True
 
     def handle(self) -> None:
         pack = Connection().pack_command
         with socket.create_connection(("127.0.0.1", self.server.redis_port)) as upstream, suppress(OSError):
+            upstream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=self._forward_replies, args=[upstream], daemon=True).start()
             for header in self.rfile:
                 request = [self._read_argument() for _ in range(int(header[1:]))]
