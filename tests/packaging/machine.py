@@ -167,7 +167,12 @@ class Machine:
     # Operations for tests.
 
     def run(self, line: str, user: str = "root", within_s: float = 60) -> ProcessResult:
-        """Run a shell command as `user`, and return its result."""
+        """Run a shell command as `user`, and return its result.
+
+        The command gets its own session, as a login does. With autogrouping (sched(7)), Linux divides the CPU
+        among sessions, and every service and cron job has one. In pytest's session, the commands of all
+        workers would share one part, and a few busy services on another machine could make them time out.
+        """
         entering = ["nsenter", "--target", str(self._first), "--all", "--root", "--wd"]
         shell = ["runuser", "-u", user, "--", "sh", "-c", line] if user != "root" else ["sh", "-c", line]
         done = subprocess.run(
@@ -182,6 +187,7 @@ class Machine:
             text=True,
             timeout=within_s,
             check=False,
+            start_new_session=True,
         )
         return ProcessResult(done.returncode, done.stdout, done.stderr)
 
