@@ -63,13 +63,25 @@ def wait_for_version(node: Machine, version: str) -> None:
     wait_until_leader(node)
 
 
+def start_slow_scan(node: Machine) -> None:
+    """Connect to the scanner and send no request, so that its unit keeps running."""
+    client = "import socket; s = socket.socket(socket.AF_UNIX); s.connect('/run/leader-scan.sock'); s.recv(1)"
+    node.do(f'systemd-run --unit=scan-client /usr/bin/python3 -c "{client}"')
+    pid = node.shown("scan-client", "MainPID")
+    unit = f"leader-scan@*-{pid}-0.service"  # named after the client's PID and UID
+    until(lambda: node.succeeds(f"systemctl is-active '{unit}'"), "the scan starts")
+
+
 def doctor_codes(node: Machine, command: str = "leader doctor", user: str = "root") -> set[str]:
     """Return the codes of the doctor's findings."""
     return {finding["code"] for finding in json.loads(node.run(f"{command} --json", user).output)["findings"]}
 
 
 def test_node_of_three_commands_survives_a_reboot_and_an_upgrade_and_is_removed_entirely(node):
-    """Root has a strict umask. The upgrade changes a unit, and does not restart the agent."""
+    """Root has a strict umask. The upgrade changes a unit, and does not restart the agent.
+
+    A scan of the crontabs is running during the removal.
+    """
     start_listed_servers(node, INSTALL)
     node.do("systemctl enable --now cron")
     snapshot = (
@@ -88,6 +100,7 @@ def test_node_of_three_commands_survives_a_reboot_and_an_upgrade_and_is_removed_
     wait_for_version(node, "99.0.0")
     assert (node.shown("leader", "MainPID"), node.shown("leader", "CPUWeight")) == (pid, "999")
 
+    start_slow_scan(node)
     run_in_source(node, REMOVE)
     assert set(node.do(snapshot).splitlines()) ^ before == set()
     assert node.do("systemctl list-units --all --no-legend --type=service,socket 'leader*'") == ""
