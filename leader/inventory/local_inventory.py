@@ -66,6 +66,8 @@ class LocalCrontabInventory:
         self.has_seen_cron = False
         """Whether cron has run this node's guarded lines at any time since the agent's start."""
         self._root = configured_cron_root()
+        self.pending_first_scan = asyncio.Event() if self._root else None
+        """Until the first scan has ended, an event that is set at its end."""
         self._request = CrontabScanSettings(
             str(socket.absolute()),
             tuple(config.elections),
@@ -155,6 +157,9 @@ class LocalCrontabInventory:
         should_retry = result.inventory.findings or result.inventory.has_failed
         self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
         self._apply(result)
+        if self.pending_first_scan:
+            self.pending_first_scan.set()
+            self.pending_first_scan = None
         self._rescan_if_cron_restarted(daemon)  # during this scan
 
     async def _with_unloaded_files(self, result: CrontabScanResult) -> CrontabScanResult:

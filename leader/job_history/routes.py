@@ -98,7 +98,7 @@ class JobListRoutes:
             return (yield from json_response_in_steps(report))
 
         async def produce() -> HttpResponse:
-            await self._service().wait_synced()
+            await self._service().wait_synced(job)
             return await respond_in_slices(request, compute())
 
         return deferred(produce)
@@ -164,7 +164,7 @@ async def _execute(
     """
     body = JsonRequestBody(request.body)
     election = body.name("election", "") if body.has("election") else None
-    await service.wait_synced()
+    await service.wait_synced(name)
     jobs = service.jobs_named(name)
     if not jobs:
         return await respond_in_slices(request, _no_such_job(service, name))
@@ -175,9 +175,12 @@ async def _execute(
     return json_response(404, {"error": message, "matches": []})
 
 
-def check_job(service: JobManagementService, name: str) -> Steps[HttpResponse | None]:
+async def check_job(service: JobManagementService, request: HttpRequest, name: str) -> HttpResponse | None:
     """Return the 404 response if neither a crontab nor a history has a job of this name."""
-    return None if service.jobs_named(name) else (yield from _no_such_job(service, name))
+    await service.wait_synced(name)
+    if service.jobs_named(name):
+        return None
+    return await respond_in_slices(request, _no_such_job(service, name))
 
 
 def _no_such_job(service: JobManagementService, name: str) -> Steps[HttpResponse]:

@@ -8,8 +8,6 @@ from functools import partial
 from urllib.parse import parse_qsl
 
 from leader.base import clock
-from leader.base.scheduling import run_in_slices
-from leader.base.steps import Steps
 from leader.base.validators import parse_unsigned
 from leader.errors import Refused
 from leader.model.output_chunks import MAX_CHUNK_BYTES, OutputEnd, UnloggedOutput
@@ -49,7 +47,7 @@ class RunLogRoutes:
     def __init__(
         self,
         service: Callable[[], RunLogService],
-        check_job: Callable[[str], Steps[HttpResponse | None]],
+        check_job: Callable[[HttpRequest, str], Awaitable[HttpResponse | None]],
         permissions: ApiPermissions,
     ) -> None:
         self._service = service
@@ -85,7 +83,7 @@ class RunLogRoutes:
         service, body = self._service(), JsonRequestBody(request.body)
         election = body.name("election", "") if body.has("election") else ""
         if not await service.has_run(validate_name(job, "job"), election):
-            if not_found := await run_in_slices(self._check_job(job), owner=self):
+            if not_found := await self._check_job(request, job):
                 return not_found
             if election:
                 message = f"no run of {job} is known in election {election}"
@@ -97,13 +95,9 @@ class RunLogRoutes:
         service = self._service()
         listing = await service.list_runs(_parse_query(job, request.query))
         may_be_unknown = job and not listing.runs and not await service.has_job(job)
-
-        def compute() -> Steps[HttpResponse]:
-            if may_be_unknown and (not_found := (yield from self._check_job(job))):
-                return not_found
-            return (yield from json_response_in_steps(listing))
-
-        return await respond_in_slices(request, compute())
+        if may_be_unknown and (not_found := await self._check_job(request, job)):
+            return not_found
+        return await respond_in_slices(request, json_response_in_steps(listing))
 
     async def _read(self, user: str, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with a page of output, if the client is an administrator or the run's user."""

@@ -5,9 +5,11 @@ import shlex
 
 import pytest
 
+from leader.cli import scan
 from leader.jobs.line_name import job_name_for_line
 from tests.support.schemas import check
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.harness.process import sleep
 from tests.virtual.job_helpers import KEEP_OUTPUT, UNDECIDED, job_status, recent
 
 MINUTELY = "* * * * * root leader once sync -- sync\n"
@@ -62,6 +64,37 @@ def test_disabled_job_is_skipped_until_it_is_enabled_or_its_time_is_over(cluster
     cluster.wait_until("02:00:30")
     assert cluster.job("sync").minutes == ["01:56", "01:57", "02:00"]
     cluster.alerts.expect()
+
+
+def reload_with_slow_scan(machine, monkeypatch, scan_s):
+    """Reload the agent, and return during its first scan."""
+    quick_scan = scan.scan
+    monkeypatch.setattr(scan, "scan", lambda *arguments: sleep(scan_s) or quick_scan(*arguments))
+    machine.reload_agent()
+
+
+@pytest.mark.parametrize(
+    ("command", "has_run"), [("run", False), ("run", True), ("disable", False), ("runs", False)]
+)
+def test_job_is_found_just_after_a_reload(cluster, monkeypatch, command, has_run):
+    """Until the first scan has ended, the agent knows no crontab line."""
+    cluster.start("@yearly root leader once sync -- sync\n", ONE_NODE)
+    if has_run:
+        cluster.leader().output_of("leader job run sync")
+    reload_with_slow_scan(cluster.leader(), monkeypatch, 3)
+    result = cluster.leader().run(f"leader job {command} sync")
+    assert result.result == 0, result.output
+
+
+def test_running_job_is_reported_at_once_just_after_a_reload(cluster, monkeypatch):
+    """`once --force` allows one second for this request."""
+    cluster.start("@yearly root leader once sync -- sync\n", TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    cluster.job("sync").duration_s = 600
+    leader.begin("leader job run sync")
+    cluster.wait(seconds=5)
+    reload_with_slow_scan(follower, monkeypatch, 3)
+    assert "running" in follower.output_of("leader jobs sync --timeout 1s")
 
 
 def test_followers_record_a_skip_once_if_the_leader_gets_no_call(cluster):

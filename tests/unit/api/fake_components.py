@@ -69,6 +69,10 @@ NOW_MS = 1_800_000_000_000
 Result = TypeVar("Result")
 
 
+async def accept_any_job(_request: object, _job: str) -> None:
+    """Report no job as unknown."""
+
+
 def one_step(result: Result) -> Steps[Result]:
     """Return a computation with this result."""
     yield
@@ -194,7 +198,7 @@ class FakeJobService:
 
     source: "FakeSource"
 
-    async def wait_synced(self) -> None:
+    async def wait_synced(self, _name: str = "") -> None:
         """Return immediately, since there are no shared records."""
 
     def report(self, _only: str = "") -> Steps[JobStatusReport]:
@@ -323,7 +327,7 @@ def fake_router(source: "FakeSource") -> Router:
     OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))
     JobListRoutes(lambda: jobs, source.refresh_runs, source.views).register(router.feature("job_history"))
     register_job_trend_route(router.feature("job_trend"), lambda _job: JobTrendReport())
-    RunLogRoutes(FakeRunLog, lambda _job: one_step(None), permissions).register(router.feature("run_log"))
+    RunLogRoutes(FakeRunLog, accept_any_job, permissions).register(router.feature("run_log"))
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
     attempts = JobAttemptRoutes(
         history_in_memory(), source.run_control, driver, lambda _: source.term, permissions
