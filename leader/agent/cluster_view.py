@@ -1,6 +1,5 @@
 """The one implementation of `ClusterView` and `ClaimClusterView`, whose methods are documented there."""
 
-import asyncio
 from collections.abc import Callable, Mapping
 
 from leader.agent.features import AgentFeatures
@@ -99,8 +98,8 @@ class AgentClusterView:
     def known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
         return self._features.known_inventories()
 
-    def pending_first_scan(self) -> asyncio.Event | None:
-        return self._features.inventory.call(lambda parts: parts.local.pending_first_scan, None)
+    async def wait_first_scan(self, timeout_s: float) -> None:
+        await self._features.inventory.call_async(lambda parts: parts.local.wait_first_scan(timeout_s), None)
 
     def handover_block(self, election: str) -> CronHandoverBlock | None:
         return self._features.cron_failover.call(lambda cron: cron.readiness.handover_block(election), None)

@@ -12,7 +12,7 @@ from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, MINUTE_NS, SECOND_NS
 from leader.base.logs import log
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
-from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
+from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread, wait_for_event
 from leader.config.model import Config, JobsConfig
 from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.daemon import CronDaemonMonitor
@@ -66,8 +66,6 @@ class LocalCrontabInventory:
         self.has_seen_cron = False
         """Whether cron has run this node's guarded lines at any time since the agent's start."""
         self._root = configured_cron_root()
-        self.pending_first_scan = asyncio.Event() if self._root else None
-        """Until the first scan has ended, an event that is set at its end."""
         self._request = CrontabScanSettings(
             str(socket.absolute()),
             tuple(config.elections),
@@ -87,6 +85,7 @@ class LocalCrontabInventory:
         self.listeners: list[Callable[[], None]] = []
         """Callbacks for each change of this node's crontab lines or cron status."""
         self._snapshot: CrontabChangeDetector | None = None
+        self._has_scanned = asyncio.Event()
         self._rescan_at = 0
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
         self._boot_offset_ns = clock.wall_ns() - clock.now_ns()
@@ -101,6 +100,11 @@ class LocalCrontabInventory:
         if self._root is None:
             return CrontabInventory()
         return None if self.current.status.is_stale else self.current.inventory
+
+    async def wait_first_scan(self, timeout_s: float) -> None:
+        """Wait until the first scan has ended, or the timeout expires. Return at once if scanning is off."""
+        if self._root is not None:
+            await wait_for_event(self._has_scanned, timeout_s)
 
     def check_cron(self) -> bool | None:
         """Check whether the cron daemon is running, update this node's status, and return the result.
@@ -157,9 +161,7 @@ class LocalCrontabInventory:
         should_retry = result.inventory.findings or result.inventory.has_failed
         self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
         self._apply(result)
-        if self.pending_first_scan:
-            self.pending_first_scan.set()
-            self.pending_first_scan = None
+        self._has_scanned.set()
         self._rescan_if_cron_restarted(daemon)  # during this scan
 
     async def _with_unloaded_files(self, result: CrontabScanResult) -> CrontabScanResult:

@@ -1,6 +1,5 @@
 """The interface through which a feature reads the cluster, including the state of other features."""
 
-import asyncio
 from collections.abc import Mapping
 from typing import Protocol
 
@@ -45,8 +44,8 @@ class ClusterView(Protocol):
     def known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
         """Return `inventories`, or None while this node has not collected them."""
 
-    def pending_first_scan(self) -> asyncio.Event | None:
-        """Return the event that is set when this node's first scan ends, or None if that is not pending."""
+    async def wait_first_scan(self, timeout_s: float) -> None:
+        """Wait until this node's first scan of the crontabs has ended, or the timeout expires."""
 
     def handover_block(self, election: str) -> CronHandoverBlock | None:
         """Return the reason why a failure of this leader's cron would not move the leadership, if any."""
