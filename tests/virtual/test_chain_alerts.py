@@ -1,10 +1,12 @@
 """What alerts and commands say about chains, waits and stops."""
 
+import json
+
 import pytest
 
 from tests.support.pages import GUIDE, blocks_of
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
-from tests.virtual.job_helpers import guarded_crontab, job_status, programs, recent, start_counts
+from tests.virtual.job_helpers import guarded_crontab, job_status, programs, start_counts
 
 TWICE = "56,57"
 CHILDREN = {"transform": (TWICE, "LEADER_NEEDS=dump"), "upload": (TWICE, "LEADER_NEEDS=transform")}
@@ -97,7 +99,9 @@ def test_alert_ends_with_its_line_although_the_only_run_preceded_the_first_scan(
         patch.setattr("tests.virtual.harness.stand_ins.SCANNER_START_S", 15)
         node.start_agent()
         cluster.wait_until("01:56:05")
-    assert (recent(node, "dump"), job_status(node, "dump")["lines"]) == (["failed"], [])
+    _, report = node.request("/v1/job-status")  # a request for one job would wait for the scan
+    (dump,) = json.loads(report)["jobs"]
+    assert (dump["job"], dump["recent"], dump["lines"]) == ("dump", ["failed"], [])
     cluster.wait_until("01:57:40")
     cluster.alerts.expect("dump failed")
     cluster.write_crontab(guarded_crontab(other=(30, "")))
