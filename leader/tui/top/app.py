@@ -209,8 +209,7 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
         self._rows_pane = ELECTIONS if has_nodes else self._pane
         pane, (column, reverse) = PANES[self._rows_pane], self._sorts[self._rows_pane]
         rows = filter_and_sort(pane.rows(data), self._row_filters[self._rows_pane], column, reverse=reverse)
-        is_sorted_by_last = column == len(pane.columns) - 1
-        columns = list(pane.columns if is_sorted_by_last else visible_columns(pane, data))
+        columns = visible_columns(pane, data, column)
         if column is not None:  # this column is never dropped
             title = columns[column].title + ("v" if reverse else "^")
             columns[column] = replace(columns[column], title=title, rank=0, implied_value="")

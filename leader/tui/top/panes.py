@@ -87,12 +87,29 @@ def filter_and_sort(rows: PaneRows, query: str, column: int | None, *, reverse: 
     return dict(found)
 
 
-def visible_columns(pane: DashboardPaneDefinition, data: DashboardPaneData) -> tuple[TableColumn, ...]:
+def visible_columns(
+    pane: DashboardPaneDefinition, data: DashboardPaneData, sort_column: int | None
+) -> list[TableColumn]:
     """Return a pane's columns. NAME would only repeat JOB, unless most jobs are listed by their commands."""
+    columns = list(pane.columns)
     if pane.columns is not JOB_COLUMNS:
-        return pane.columns
+        return columns
+    if _has_run_outside_leader(data):
+        columns[columns.index(NODE_COLUMN)] = IMPORTANT_NODE_COLUMN
     labelled = sum(bool(job.label and job.label.narrow_text) for job in data.jobs.values())
-    return JOB_COLUMNS if 2 * labelled > len(data.jobs) else JOB_COLUMNS[:-1]
+    has_name = 2 * labelled > len(data.jobs) or sort_column == len(columns) - 1
+    return columns if has_name else columns[:-1]
+
+
+def _has_run_outside_leader(data: DashboardPaneData) -> bool:
+    """Return whether a run is active on a node that does not lead, as after a hand-over or an outage.
+
+    A narrow terminal drops NODE early, because the header names the leader. That misleads about such a run.
+    Keeping NODE for every active run would move the columns whenever a job starts or ends.
+    """
+    leaders = {election.election: election.leader for election in data.view.elections}
+    statuses = (job.status for job in data.jobs.values())
+    return any(run.node != leaders.get(status.election) for status in statuses for run in status.running)
 
 
 def count_jobs(matching: int, total: int) -> str:
@@ -238,6 +255,8 @@ def _columns(name: str, *titles: str, note: str) -> tuple[TableColumn, ...]:
 
 
 NO_EVENTS = {"event": "none yet", "reason": "earlier leaderships: leader history"}
+NODE_COLUMN = TableColumn("NODE", rank=7)
+IMPORTANT_NODE_COLUMN = TableColumn("NODE", rank=1, min_width=16)
 JOB_COLUMNS = (
     TableColumn("JOB", preferred_rank=6),
     TableColumn("RECENT", rank=2),
@@ -245,7 +264,7 @@ JOB_COLUMNS = (
     TableColumn("AGO", rank=1),
     TableColumn("NEXT", rank=3),
     TableColumn("SCHEDULE", rank=6),
-    TableColumn("NODE", rank=7),
+    NODE_COLUMN,
     TableColumn("TOOK", rank=5),
     TableColumn("LINE", rank=8),
     TableColumn("ELECTION", rank=4, implied_value=DEFAULT_ELECTION),

@@ -181,6 +181,32 @@ async def test_column_returns_when_the_long_cell_that_displaced_it_is_gone() -> 
         await shows(pilot, "SCHEDULE")
 
 
+def report_with_run_on(node: str):
+    """Return jobs whose columns do not all fit in 80, one of which is running on `node`."""
+    run = replace(FAILED, state="running", node=node, duration_ms=None, code=None)
+    running = replace(SCHEDULED, job="reindex", running=(run,), runs=(run,), recent=("running",) * 10)
+    return replace(JOBS, jobs=(*JOBS.jobs, running))
+
+
+@pytest.mark.parametrize("width", [60, 80])
+@pytest.mark.parametrize(
+    ("view", "node"),
+    [(LEADING, "web-3"), (LEADING, "ip-10-0-12-34.eu-west-1.compute.internal"), (NO_MAJORITY, "web-2")],
+)
+async def test_narrow_table_names_the_node_of_a_run_outside_the_leader(view, node, width) -> None:
+    """The header shows only the leader, so the run would seem to be there."""
+    async with top(agent_with(report_with_run_on(node), view), (width, 24)) as pilot:
+        await shows(pilot, "reindex", "NODE")
+        assert re.search(rf"^reindex .* running +1m1s .*{node[:13]}", screen(pilot), re.MULTILINE)
+
+
+async def test_run_on_the_leader_displaces_no_column() -> None:
+    """Otherwise the columns would change whenever a job starts or ends."""
+    async with top(agent_with(report_with_run_on(LED.leader))) as pilot:
+        await shows(pilot, "reindex", "SCHEDULE")
+        assert "NODE" not in screen(pilot)
+
+
 async def test_next_run_has_no_countdown_without_a_majority() -> None:
     """The countdown returns with the majority."""
     agent = agent_with(replace(JOBS, jobs=(SCHEDULED,)), NO_MAJORITY)
