@@ -256,7 +256,7 @@ def _columns(name: str, *titles: str, note: str) -> tuple[TableColumn, ...]:
 
 NO_EVENTS = {"event": "none yet", "reason": "earlier leaderships: leader history"}
 NODE_COLUMN = TableColumn("NODE", rank=7)
-IMPORTANT_NODE_COLUMN = TableColumn("NODE", rank=1, min_width=16)
+IMPORTANT_NODE_COLUMN = TableColumn("NODE", rank=1)
 JOB_COLUMNS = (
     TableColumn("JOB", preferred_rank=6),
     TableColumn("RECENT", rank=2),

@@ -188,16 +188,21 @@ def report_with_run_on(node: str):
     return replace(JOBS, jobs=(*JOBS.jobs, running))
 
 
-@pytest.mark.parametrize("width", [60, 80])
 @pytest.mark.parametrize(
-    ("view", "node"),
-    [(LEADING, "web-3"), (LEADING, "ip-10-0-12-34.eu-west-1.compute.internal"), (NO_MAJORITY, "web-2")],
+    ("view", "node", "width"),
+    [
+        (LEADING, "web-3", 80),
+        (LEADING, "web-3", 60),
+        (LEADING, "web-prod-eu-west-2", 60),
+        (LEADING, "ip-10-0-12-34.eu-west-1.compute.internal", 80),
+        (NO_MAJORITY, "web-2", 80),
+    ],
 )
 async def test_narrow_table_names_the_node_of_a_run_outside_the_leader(view, node, width) -> None:
-    """The header shows only the leader, so the run would seem to be there."""
+    """The header shows only the leader, so the run would seem to be there. Names often differ at the end."""
     async with top(agent_with(report_with_run_on(node), view), (width, 24)) as pilot:
         await shows(pilot, "reindex", "NODE")
-        assert re.search(rf"^reindex .* running +1m1s .*{node[:13]}", screen(pilot), re.MULTILINE)
+        assert re.search(rf"^reindex .* running +1m1s .*{re.escape(node)}", screen(pilot), re.MULTILINE)
 
 
 async def test_run_on_the_leader_displaces_no_column() -> None:
