@@ -16,10 +16,10 @@ from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
 from tests.support import processes
 from tests.support.agents import Node, ProcessResult
 from tests.support.example_jobs import install_crontab
-from tests.support.gated_jobs import GatedJob, final_state, stored_records
+from tests.support.gated_jobs import GatedJob, final_state
 from tests.support.inventories import inventory_of
 from tests.support.job_api import problem_kinds, run_job, status_of
-from tests.support.polling import until
+from tests.support.polling import always, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(720)]
 CURRENT_PROGRAMS = Path(sys.executable).parent
@@ -136,7 +136,7 @@ def test_released_leader_obeys_disable_all_and_enable_all(mixed: MixedCluster) -
     wait_until_disabled("broken")
     assert running_jobs() == ["called", "listed"]
 
-    output_of(old, "job", "disable", "--all")  # version 0.7 also stores a copy for each job
+    output_of(old, "job", "disable", "--all")
     wait_until_disabled(*jobs)
     output_of(new, "job", "enable", "--all")
     wait_until_disabled("broken")
@@ -205,18 +205,19 @@ def test_alert_threshold_works_with_the_other_versions_guard(mixed: MixedCluster
         assert (final_state(node, "rates"), "failed" in problem_kinds(node)) == ("failed", is_problem)
 
 
-def test_released_leader_reads_a_held_ticket_and_frees_its_lock_as_before(mixed: MixedCluster) -> None:
-    """It also leaves the table of command durations alone. The stopping agent has lines, but no cron."""
-    install_crontab(mixed.new, f"{LEAP_DAY} leader once dump -- true\n")
-    mixed.start(leader=mixed.new)
-    assert call_line(CURRENT_PROGRAMS, mixed.new, "report", "LEADER_LOCK=db") == RAN
-    holder = GatedJob(mixed.new, "dump", "--lock=db")
+@pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
+def test_lock_of_a_stopped_agent_is_kept_by_the_other_version(mixed: MixedCluster, names) -> None:
+    """A crashed agent would have lost it by then. The stopping agent has lines, but no cron."""
+    first, second = (mixed.cluster.nodes[name] for name in names)
+    install_crontab(first, f"{LEAP_DAY} leader once dump -- true\n")
+    mixed.start(leader=first)
+    holder = GatedJob(first, "dump", "--lock=db")
     holder.wait_until_started()
-    assert mixed.new.stop() == 0
-    waiter = GatedJob(mixed.old, "index", "--lock=db")
+    assert first.stop() == 0
+    waiter = GatedJob(second, "index", "--lock=db")
     waiter.wait_until_waiting()
-    until(lambda: waiter.has_started, "the lock is free", 5 * LONG_LEASE_S, poll_s=1)
-    assert "held_until_ms" in stored_records(mixed.old, "run-tickets")["dump:default:new"]
-    assert list(stored_records(mixed.old, "command-durations")) == ["report:default"]
-    mixed.new.start()
-    assert holder.finish() == waiter.finish() == 0
+    always(lambda: not waiter.has_started, "the lock is held", 5 * LONG_LEASE_S)
+    first.start()
+    assert holder.finish() == 0
+    waiter.wait_until_started()
+    assert waiter.finish() == 0

@@ -86,12 +86,6 @@ def last_state(node: Machine, job: str) -> str:
     return max(status.runs, key=lambda run: run.started_ms).state
 
 
-def nodes_with_lines(node: Machine) -> set[str]:
-    """Return the nodes of which this node knows a crontab line."""
-    jobs = fetch_job_status(client_of(node)).jobs
-    return {name for job in jobs for line in job.lines for name in line.nodes}
-
-
 @pytest.mark.parametrize("destination", ["{}", "app@{}", "ssh://deploy@{}:22", "root@web1"])
 def test_job_runs_on_the_leader_with_sudo_only_for_another_user(follower: Machine, destination: str) -> None:
     """The caller gets both streams and the exit code."""
@@ -222,8 +216,6 @@ def test_job_runs_on_a_leader_of_the_previous_release(
     install(leader, released_package(PREVIOUS_RELEASE, deb, tmp_path_factory))
     try:
         wait_for_leader(leader, VERSIONS[PREVIOUS_RELEASE])
-        # Until its first scan has ended, an agent of 0.7 says that the job is in none of its crontabs.
-        until(lambda: "web1" in nodes_with_lines(leader), "the old agent has scanned the crontabs")
         options = "--election default --line /etc/cron.d/jobs:3 --ssh deploy@{}"
         assert "dash ran" in follower.do(f"leader job run {options} -- -dash")
     finally:

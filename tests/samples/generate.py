@@ -18,6 +18,7 @@ import redis
 
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_HOLDS,
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_RUN_LOG,
@@ -27,15 +28,20 @@ from tests.e2e.released import (
     Release,
     install_release,
 )
+from tests.samples.chain import record_chain
 from tests.samples.deploy import record_deploy
+from tests.samples.installation import record_installation
 from tests.samples.job_controls import record_job_controls
 from tests.samples.maintenance import record_maintenance
 from tests.samples.outage import record_outage
 from tests.samples.recording import read_consistent_files, read_cron_files, read_responses, record_file, run
-from tests.samples.replica import record_replica
+from tests.samples.replica import record_gvisor, record_replica
 from tests.samples.split import record_split
 from tests.samples.stored import (
+    CHAIN,
     DEPLOY,
+    GVISOR,
+    INSTALLATION,
     JOB_CONTROLS,
     MAINTENANCE,
     OUTAGE,
@@ -127,6 +133,10 @@ def main() -> None:
             files |= {f"{JOB_CONTROLS}/{name}": text for name, text in record_job_controls(release).items()}
             files |= {f"{SPLIT}/{name}": text for name, text in record_split(release).items()}
             files |= {f"{REPLICA}/{name}": text for name, text in record_replica(release).items()}
+        if commit in RELEASES_WITH_HOLDS:
+            files |= {f"{CHAIN}/{name}": text for name, text in record_chain(release).items()}
+            files |= {f"{GVISOR}/{name}": text for name, text in record_gvisor(release).items()}
+            files |= {f"{INSTALLATION}/{name}": text for name, text in record_installation(release).items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -33,6 +33,8 @@ SHELL={programs}/leader-once
 """
 """Both daily runs are missed. The launcher starts backup late, and is not called again for report."""
 OBSOLETE_LINE = "10 3 29 2 * root leader once obsolete -- true\n"
+RETIRED_LINE = "12 3 29 2 * root leader once retired -- true\n"
+"""It is removed just before the clocks skip ahead, so the line history keeps it as unchecked."""
 UNRESOLVED_LINE = "15 3 29 2 * root leader once $JOB -- true\n"
 NEWER_CRONTAB = """\
 LEADER_RETRIES=2
@@ -73,6 +75,7 @@ def record_outage(release: Release, *, has_mutes: bool, has_services: bool) -> d
             node.program = release.python, "-P", "-c", AGENT
             node.write_crontab(crontab)
             node.write_crontab(OBSOLETE_LINE, "obsolete")
+            node.write_crontab(RETIRED_LINE, "retired")
             node.write_crontab((release.source / "packaging/cron/leader-catch-up").read_text(), "launcher")
         if cluster.start() is b:
             run(b, 0, "step-down", "--force", "--to", "a")
@@ -139,6 +142,7 @@ def miss_runs(cluster: CronCluster, minute: int) -> None:
 
     for node in (b, a):
         node.stop_cron()
+        node.remove_crontab("retired")
     skip_until_startable("backup", minute)
     run(a, 0, "job", "catch-up", "--timeout=20s")
     wait_for_records(a, '"kind":"late-start"')

@@ -2,7 +2,7 @@
 
 import json
 import os
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 from time import gmtime
 
@@ -15,7 +15,9 @@ from tests.e2e.released import Release
 from tests.samples.outage import wait_for_records
 from tests.samples.recording import read_consistent_files, read_responses
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.gvisor import SOCKET, Sandbox
 from tests.support.polling import until
+from tests.support.replicas import replica_group
 
 CRONTAB = "{due.tm_min} {due.tm_hour} * * * LEADER_JOB=dump LEADER_RERUN=6h sleep 3600\n"
 START_TIMEOUT_S = 420
@@ -79,3 +81,15 @@ def read_scheduler_files(node: Node, release: Release) -> dict[str, str]:
         for file in node.directory.glob("leader.sock.stamps-*/*:*")
     }
     return {"runtime/leader.sock.cron": text, "stamps.json": json.dumps(stamps, indent=1) + "\n"}
+
+
+def record_gvisor(release: Release) -> dict[str, str]:
+    """Return the scheduler's file under gVisor, where it has the working directory from version 0.8 on."""
+    with replica_group() as group:
+        group.environment["PATH"] = f"{release.programs}:{os.defpath}"
+        (group.app / "crontab").write_text("0 3 29 2 * LEADER_JOB=dump true\n")
+        with closing(Sandbox(group, "a", ("cron", "crontab"))) as sandbox:
+            until(lambda: "crontabs scanned" in sandbox.log, "the agent has started", START_TIMEOUT_S)
+            text = sandbox.run("cat", f"{SOCKET}.cron").stdout
+    text = text.replace(str(group.app), "/srv").replace(str(release.programs), "/usr/local/bin")
+    return {"runtime/leader.sock.cron": text}

@@ -14,9 +14,14 @@ Each release has a directory that is named after its commit. Never edit or regen
     run-log/     from version 0.6 on, the SQLite files of node a, as SQL
     maintenance/ from version 0.6 on, a fourth cluster: the files of node a as above, `peer-messages.json`
                  with the messages between a and b, and `output.json` with what b printed for each job
-    job-controls/ from version 0.7 on, node a of a fifth cluster, with waiting runs and all jobs disabled
+    job-controls/ from version 0.7 on, node a of a fifth cluster, with waiting runs and all jobs disabled, and
+                 from version 0.8 on `stopped-tickets.json` with the run tickets after its agent has stopped
     split/       from version 0.7 on, node a after a second start, a deletion of output and a long drain
     replica/     from version 0.7 on, a `leader cron` that is stopping during a rerun, with its stamps
+    chain/       from version 0.8 on, node a without an alert command, after a job's parent was disabled
+    gvisor/      from version 0.8 on, the file of a `leader cron` under gVisor
+    installation/ from version 0.8 on, the record of `leader setup --install-service`, `files.json` with
+                 what it has installed, and the join token for a server whose certificate is not verified
 
 `run-log-1/` has version 1 of the run log with every kind of row, and in `commands.json` what was printed.
 `job-controls-1/` has the first version of the files in `job-controls/`.
@@ -29,6 +34,7 @@ from typing import Any
 SAMPLES = Path(__file__).parent
 OUTAGE, DEPLOY, MAINTENANCE, JOB_CONTROLS = "outage", "deploy", "maintenance", "job-controls"
 SPLIT, REPLICA = "split", "replica"
+CHAIN, GVISOR, INSTALLATION = "chain", "gvisor", "installation"
 BOOT_ID = "00000000-0000-0000-0000-000000000000"
 """Replaces the boot id of the machine that generated the samples."""
 PASSWORD = "sample-password"

@@ -50,6 +50,7 @@ from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.run_control import RUN_DETAILS_SCHEMA
 from leader.job_history.tickets import TICKET_SCHEMA
 from leader.job_history.trend_file import JobTrendFile, decode_totals, encode_totals
+from leader.job_history.waiting.durations import COMMAND_DURATION_SCHEMA
 from leader.membership import entry as node_entry
 from leader.missed_runs import lease_check, line_history
 from leader.missed_runs.records import (
@@ -75,6 +76,7 @@ from leader.setup.files import staged_config
 from leader.setup.tokens import decode_token
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_HOLDS,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_RUN_LOG,
     RELEASES_WITH_RUN_TICKETS,
@@ -84,6 +86,7 @@ from tests.e2e.released import (
 )
 from tests.samples.stored import (
     BOOT_ID,
+    CHAIN,
     DEPLOY,
     JOB_CONTROLS,
     MAINTENANCE,
@@ -129,6 +132,7 @@ SCHEMAS_0_7 = (
     SLOW_RUN_SCHEMA,
     SECOND_START_SCHEMA,
 )
+SCHEMAS_0_8 = (*SCHEMAS_0_7, COMMAND_DURATION_SCHEMA)
 SCHEMAS = {
     "0.2.0": FIRST_SCHEMAS,
     "0.3.0": SCHEMAS_0_3,
@@ -136,6 +140,7 @@ SCHEMAS = {
     "0.5.0": SCHEMAS_0_5,
     "0.6.0": SCHEMAS_0_6,
     "0.7.0": SCHEMAS_0_7,
+    "0.8.0": SCHEMAS_0_8,
 }
 """The tables of shared records in each version."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
@@ -152,6 +157,7 @@ CLUSTERS = [
     *(f"{commit}/{MAINTENANCE}" for commit in RELEASES_WITH_RUN_LOG),
     *JOB_CONTROL_CLUSTERS,
     *(f"{commit}/{name}" for commit in RELEASES_WITH_RUN_TICKETS for name in (SPLIT, REPLICA)),
+    *(f"{commit}/{CHAIN}" for commit in RELEASES_WITH_HOLDS),
 ]
 
 
@@ -305,6 +311,7 @@ def test_released_alert_baseline_and_schedule_checks_decode_to_expected_values(c
     assert baseline.since_ms < deferred.due_ms < checkpoint.checked_ms
 
 
+@pytest.mark.parametrize("sample", [each for each in CLUSTERS if not each.endswith(CHAIN)])
 def test_every_inventory_survives_decoding_and_encoding(sample: str) -> None:
     """An agent deletes an inventory whose digest it cannot confirm. A replaced one stays for a while."""
     hashes = read_json(sample, "redis.json")
@@ -483,7 +490,7 @@ def test_line_history_and_is_leader_checkpoint_match_the_released_inventory(outa
     present = {key for key, line in history.lines.items() if line.until_ms is None}
     assert present == line_history.common_lines([node], "default", line_history.ONCE_GUARDS).keys()
     assert len(present) >= 2
-    (removed,) = (line for line in history.lines.values() if line.until_ms is not None)
+    removed = next(line for line in history.lines.values() if line.until_ms is not None)
     assert removed.since_ms < removed.checked_ms < removed.until_ms < history.updated_ms
     checkpoint = read_table(outage, LEASE_CHECK_SCHEMA)["default"]
     assert (checkpoint.node, checkpoint.term > entry.ended[0].term) == ("a", True)

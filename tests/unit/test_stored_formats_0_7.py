@@ -16,6 +16,7 @@ from leader.membership.entry import RUN_TICKETS
 from leader.model.run_details import RunStage, RunTicket
 from leader.model.stop_causes import StopCause
 from leader.problems.kinds import ProblemKind
+from tests.e2e.released import PREVIOUS_RELEASE, RELEASES_WITH_HOLDS, VERSIONS
 from tests.samples.stored import SAMPLES
 from tests.unit.test_stored_formats import (
     JOB_CONTROL_CLUSTERS,
@@ -43,7 +44,7 @@ def test_every_record_survives_decoding_and_encoding(sample: str) -> None:
     """That includes the new values in the older tables."""
     encoded = {
         f"{schema.name}/{key}": schema.encode(value)
-        for schema in SCHEMAS["0.7.0"]
+        for schema in SCHEMAS[VERSIONS[PREVIOUS_RELEASE]]
         for key, value in read_table(sample, schema).items()
     }
     assert_same_json(encoded, {record.path: json.loads(record.text) for record in redis_records(sample)})
@@ -84,12 +85,13 @@ def test_cancelled_wait_is_no_failure_unlike_a_failed_parent(sample: str) -> Non
 
 
 def test_switch_and_its_copies_differ_from_an_individual_disable(sample: str) -> None:
-    """Otherwise `enable --all` would end the wrong ones."""
+    """Otherwise `enable --all` would end the wrong ones. Only version 0.7 stores copies."""
     switch, disables = read_table(sample, DISABLE_ALL_SCHEMA)[SWITCH_KEY], read_table(sample, DISABLE_SCHEMA)
     assert (switch.is_on, switch.disable.reason, switch.disable.node) == (True, "database upgrade", "a")
     assert switch.disable.until_ms - switch.disable.since_ms == 2 * HOUR_MS
-    assert disables["dump:default"] == switch.disable
-    assert disables["dump:default"].is_for_all_jobs
+    assert switch.disable.is_for_all_jobs
+    has_copies = sample.partition("/")[0] not in RELEASES_WITH_HOLDS
+    assert disables.get("dump:default") == (switch.disable if has_copies else None)
     assert not disables["archive:default"].is_for_all_jobs
     assert disables["upload:default"] is None
 

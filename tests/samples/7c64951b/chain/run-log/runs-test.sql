@@ -1,0 +1,30 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799041329621,1799041389633);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799041356926,'dump:default','ac3fcf86c1f9633df7ad329f6d307741','done','a',1799041338526,35,0,1,1,'',1799041357139,0,1);
+INSERT INTO "runs" VALUES(1799041358121,'dump:default','skip-1','disabled','a',0,0,0,1,1,'',1799041358123,0,1);
+INSERT INTO "runs" VALUES(1799041358527,'upload:default','6166f841920f7d09391360ce6d80d9fa','stopped','a',1799041338526,27,75,45000,1,'dependency',1799041358565,1,1);
+INSERT INTO "runs" VALUES(1799041358908,'healed:default','11b5c9e534b725031c1aa99407e2dc0b','failed','a',1799041338526,21,3,1,1,'',1799041358995,1,1);
+INSERT INTO "runs" VALUES(1799041370503,'healed:default','3ef37127feb6f690fd118ff805e7bae9','done','a',1799041338526,49,0,1,1,'',1799041370729,0,1);
+INSERT INTO "runs" VALUES(1799041371186,'export:default','dc58c1e6ca94c21a7f5753ce18fec14c','interrupted','a',1799041338526,68,143,45000,1,'',1799041371289,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('dump:default',0,2,0);
+INSERT INTO "shares" VALUES('export:default',1,1,0);
+INSERT INTO "shares" VALUES('healed:default',0,1,0);
+INSERT INTO "shares" VALUES('healed:default',1,1,0);
+INSERT INTO "shares" VALUES('upload:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799040486825,1799040567855);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799040496974,'report:default','6ffcd8629f58322a38d55f37c87af54b','done','a',1799040495718,100,0,45000,1,'',1799040497083,0,1);
+INSERT INTO "runs" VALUES(1799040497183,'archive:default','1e3eba08aae453f830a42ad81037b67e','failed','a',1799040495718,26,3,45000,1,'',1799040497423,1,1);
+INSERT INTO "runs" VALUES(1799040497456,'orphan:default','8e9937dc20697cb0feed36b2380d6c47','stopped','a',1799040495718,61,75,45000,1,'dependency',1799040497530,1,1);
+INSERT INTO "runs" VALUES(1799040498647,'upload:default','c13cd35bc20cd802526e360e61ddd5ca','done','a',1799040495718,9,0,45000,1,'',1799040498858,0,1);
+INSERT INTO "runs" VALUES(1799040498724,'index:default','93a4419739cf3282c8185e244a610f35','done','a',1799040495718,22,0,45000,1,'',1799040498858,0,1);
+INSERT INTO "runs" VALUES(1799040498851,'dump:default','9602fec9d12703ef33a6befd78cbee52','running','a',1799040495718,0,0,45000,1,'',1799040498880,0,1);
+INSERT INTO "runs" VALUES(1799040566280,'cancelled:default','5dfd98b8e6dfef941045b351c080c6dc','running','a',1799040495718,0,0,45000,1,'',1799040566311,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('archive:default',1,1,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('dump:default',0,1,0);
+INSERT INTO "shares" VALUES('index:default',0,1,0);
+INSERT INTO "shares" VALUES('orphan:default',1,1,0);
+INSERT INTO "shares" VALUES('report:default',0,1,0);
+INSERT INTO "shares" VALUES('upload:default',0,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799041389324,1799041449331);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799041398676,'db-statistics:default','d9fd9aae4d99083db8db40eec1e99357','done','a',1799041398125,72,0,45000,1,'',1799041398956,0,1);
+INSERT INTO "runs" VALUES(1799041399132,'tolerated:default','495544f14cb012e9b4b8dda93b2059f1','failed','a',1799041398125,55,3,45000,1,'',1799041399297,1,1);
+INSERT INTO "runs" VALUES(1799041399611,'retried:default','a08202711a69f1a30cbcf7cf8d422916','failed','a',1799041398125,144,4,45000,2,'',1799041399805,1,1);
+INSERT INTO "runs" VALUES(1799041399998,'paged:default','f4b6aa767d1dd48fade7de4568003848','done','a',1799041398125,97,0,45000,1,'',1799041400230,0,1);
+INSERT INTO "runs" VALUES(1799041400432,'redirected:default','068a4ca434f65c6ec87ed78d24a7a966','done','a',1799041398125,95,0,45000,1,'',1799041400681,0,1);
+INSERT INTO "runs" VALUES(1799041400901,'terminal:default','ed6a9ac56a2670fd47a66a8ef89a469f','done','a',1799041398125,43,0,45000,1,'',1799041401141,0,1);
+INSERT INTO "runs" VALUES(1799041401264,'cancelled:default','leader.manual-ad7c99711161a92cf27fe13b4a3b9bdb','stopped','a',1799041398125,1067,130,0,1,'ctrl-c',1799041402395,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('db-statistics:default',0,1,0);
+INSERT INTO "shares" VALUES('paged:default',0,1,0);
+INSERT INTO "shares" VALUES('redirected:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('terminal:default',0,1,0);
+INSERT INTO "shares" VALUES('tolerated:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

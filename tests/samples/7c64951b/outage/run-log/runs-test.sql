@@ -1,0 +1,35 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799041518426,1799043044899);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799041546613,'obsolete:default','5c5d576ae97191ef41c74d2a082ba40d','done','a',1799041399756,61,0,45000,1,'',1799041546838,0,1);
+INSERT INTO "runs" VALUES(1799041548041,'retried:default','1a2455010bc9460c3083f9a402bf55bb','done','a',1799041399756,134,0,45000,3,'',1799041548261,0,1);
+INSERT INTO "runs" VALUES(1799041549177,'retried:default','2c55157973a7f20eaa31682b296b8f84','failed','a',1799041399756,42,3,1,1,'',1799041549402,1,1);
+INSERT INTO "runs" VALUES(1799041550112,'limited:default','983794db98c3edcaadfd4f9398c60869','stopped','a',1799041399756,1011,75,45000,1,'time-limit',1799041551149,1,1);
+INSERT INTO "runs" VALUES(1799041552078,'forced:default','leader.manual-221b0d3dc3bed3c9161511ee15d22832','done','a',1799041399756,34,0,0,1,'',1799041552142,0,1);
+INSERT INTO "runs" VALUES(1799041553473,'stopped:default','ebb7e36bc3020cec0974dd09851803a2','stopped','a',1799041399756,1997,75,45000,1,'stop-request',1799041555515,1,1);
+INSERT INTO "runs" VALUES(1799042160000,'backup:default','leader.late-252-e076fec0ac80e2f9a2d1e3b29133e75a','done','a',1799041399756,21,0,45000,1,'',1799042984884,0,1);
+INSERT INTO "runs" VALUES(1799042760000,'report:default','due-1799042760000','missed','a',0,0,0,45000,1,'',1799043010462,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('backup:default',0,1,0);
+INSERT INTO "shares" VALUES('forced:default',0,1,0);
+INSERT INTO "shares" VALUES('limited:default',1,1,0);
+INSERT INTO "shares" VALUES('obsolete:default',0,1,0);
+INSERT INTO "shares" VALUES('report:default',1,1,0);
+INSERT INTO "shares" VALUES('retried:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('stopped:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
