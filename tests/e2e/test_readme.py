@@ -13,6 +13,7 @@ from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
 from tests.support.node import PROJECT
 from tests.support.pages import all_pages_text, blocks
+from tests.support.quick_start import GUARD_WITH_IS_LEADER, GUARD_WITH_ONCE
 
 MANUAL = all_pages_text()
 LAUNCHER_LINES = "* * * * *  root  leader job catch-up\n", "* * * * *  leader job catch-up\n"
@@ -84,6 +85,12 @@ def test_readme_starts_with_both_crontab_guards() -> None:
     plain, shell = re.findall(r"```crontab\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)[:2]
     assert "leader is-leader && " in plain
     assert shell.startswith("SHELL=/usr/bin/leader-once\n")
+
+
+def test_quick_start_installs_is_leader_before_leader_once() -> None:
+    """Both files are in /etc/cron.d, so their lines need a user field."""
+    assert re.search(r"^(\* +){5}root +leader is-leader && ", GUARD_WITH_IS_LEADER, re.MULTILINE)
+    assert re.search(r"^SHELL=/usr/bin/leader-once\n(\* +){5}root ", GUARD_WITH_ONCE, re.MULTILINE)
 
 
 @pytest.mark.parametrize("block", CONTAINER_CRONTABS)

@@ -16,13 +16,14 @@ from tests.packaging.debian13 import PYTHON_VERSION, debian13_machines
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_five_minutes import (
     RUN_TIMEOUT_S,
-    assert_check_passes,
+    assert_test_alert_arrives,
+    assert_top_shows_the_report,
     pasted,
 )
 from tests.packaging.test_setup import leader_of
 from tests.support.polling import until
 from tests.support.quick_start import (
-    GUARD,
+    GUARD_WITH_ONCE,
     INSTALL_PACKAGE,
     JOIN,
     LOCAL_ALERTS,
@@ -86,7 +87,8 @@ def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
 
         until(lambda: started_runs(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=POLL_S)
         assert_runs_are_unique_and_recorded(nodes)
-        assert_check_passes(nodes)
+        assert_top_shows_the_report(nodes[-1])
+        assert_test_alert_arrives(nodes[-1])
         for node in nodes:
             inventory = wait_for_scan_of(node, "/etc/cron.d/report")
             assert inventory["complete"]
@@ -148,7 +150,7 @@ def install_extra_packages(node: Machine, variant: Variant) -> None:
 
 
 def follow_quick_start(nodes: list[Machine]) -> None:
-    """Run the README's steps up to the final check, with alerts going to a local receiver."""
+    """Set up the README's cluster and its `leader-once` job, with alerts going to a local receiver."""
     for node in nodes:
         node.do(readme_script(INSTALL_PACKAGE), within_s=INSTALL_TIMEOUT_S)
     token = nodes[0].do(readme_script(SET_UP + PRINT_TOKEN)).splitlines()[-1]
@@ -156,7 +158,7 @@ def follow_quick_start(nodes: list[Machine]) -> None:
         assert f"{count} of 3 Redis servers" in pasted(node, JOIN, token)
     for node in nodes:
         # The file shows each start, independently of the agents' records.
-        node.do(readme_script(GUARD.replace(" date\n", " date >> /var/tmp/report\n")))
+        node.do(readme_script(GUARD_WITH_ONCE.replace(" date\n", " date >> /var/tmp/report\n")))
     for node in nodes:
         # These machines' apt skips recommended packages.
         node.do("apt-get install apprise", within_s=INSTALL_TIMEOUT_S)

@@ -1,6 +1,7 @@
-"""The README's quick start, as typed: from three bare machines to a recorded run and a test alert."""
+"""The README's quick start, as typed: from three bare machines to an `is-leader` job and a recorded run."""
 
 import re
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,8 @@ from tests.support.pages import blocks
 from tests.support.polling import until
 from tests.support.quick_start import (
     CHECK,
-    GUARD,
+    GUARD_WITH_IS_LEADER,
+    GUARD_WITH_ONCE,
     INSTALL_PACKAGE,
     INSTALL_WITH_PIP,
     JOIN,
@@ -24,6 +26,8 @@ from tests.support.quick_start import (
     PRINT_TOKEN,
     SET_UP,
     SET_UP_WITH_URLS,
+    TEST_ALERT,
+    TOP,
 )
 
 pytestmark = [
@@ -48,6 +52,8 @@ pytestmark = [
 ]
 RUN_TIMEOUT_S = 150
 """Cron may need one minute to load the file and another to start its job."""
+CRON_PATH = "/usr/bin:/bin"
+"""The default search path of cron's jobs."""
 RECEIVER = """
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -63,6 +69,8 @@ server.serve_forever()
 """
 SENDMAIL = "#!/bin/sh\nsed '1,/^$/d' >> /var/tmp/mail\n"
 """Keeps the body of each mail from cron, which shows a start independently of the agents' records."""
+HEALTHY = re.compile(r"LEADER (OK|WARNING - this agent stalled).* instances=3;.* leaderless=0;")
+"""An agent rightly warns of a stall of the machine."""
 
 
 def start_cron(node: Machine) -> None:
@@ -108,32 +116,75 @@ def assert_daily_commands_work(nodes: list[Machine]) -> None:
     assert "disabled" in node.do(jobs)
 
 
-def assert_check_passes(nodes: list[Machine]) -> None:
-    """Assert what the comments of the README's last step say, and that the test alert arrives."""
-    is_leader, probe, test_alert, top = CHECK.splitlines()
-    until(lambda: sorted(node.run(is_leader).code for node in nodes) == [0, 1, 1], "exactly one node leads")
-    node = nodes[-1]
-    assert node.do(probe) == "ready"
+def restart_services(node: Machine) -> None:
+    """Restart both services, which read the edited file as at the next boot, and wait until all is well."""
+    node.do("systemctl restart leader-redis leader")
+    wait_until_healthy(node)
+    assert node.shown("leader-redis", "ActiveState") == "active"
+
+
+def wait_until_healthy(node: Machine, command: str = "leader health") -> None:
+    """Wait until the node sees a leader and three servers, and has no problem."""
+    try:
+        until(lambda: HEALTHY.match(node.run(command).output), "the node is healthy", poll_s=0.5)
+    except AssertionError as error:
+        error.add_note(node.run(command).output)
+        raise
+
+
+def assert_is_leader_job_runs_once_a_minute(nodes: list[Machine]) -> None:
+    """Assert what the comments of the README's check say, and that no minute lacks a run or has two."""
+    is_leader, show_log, health = CHECK.splitlines()
+
+    def logged_minutes(node: Machine) -> list[int]:
+        lines = node.run(show_log).output.splitlines()
+        starts = (datetime.strptime(line, "%a %b %d %H:%M:%S UTC %Y").replace(tzinfo=UTC) for line in lines)
+        return [int(start.timestamp()) // 60 for start in starts]
+
+    def all_minutes() -> list[int]:
+        return sorted(minute for node in nodes for minute in logged_minutes(node))
+
+    # Each poll starts processes, which would take CPU time from other tests for minutes.
+    until(lambda: len(set(all_minutes())) >= 2, "the job runs in two minutes", RUN_TIMEOUT_S + 60, poll_s=2)
+    # A follower's call may still be active, and could start the job a second time.
+    # The brackets keep the pattern from matching this command's own shell.
+    until(
+        lambda: not any(node.succeeds("pgrep --full '[i]s-leader'") for node in nodes), "all calls have ended"
+    )
+    minutes = all_minutes()
+    assert minutes == list(range(minutes[0], minutes[-1] + 1))
+    codes_and_runs = sorted((node.run(is_leader).code, bool(logged_minutes(node))) for node in nodes)
+    assert codes_and_runs == [(0, True), (1, False), (1, False)]
+    for node in nodes:
+        # Cron mails any output of a line, such as "leader: not found" on a follower.
+        assert node.run("cat /var/tmp/mail").output == ""
+        wait_until_healthy(node, health)
+
+
+def assert_test_alert_arrives(node: Machine) -> None:
+    """Assert that the README's test alert reaches a receiver on the node."""
     node.write("/run/receiver.py", RECEIVER)
     node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
     node.wait_for_log("receiver", "listening")
-    node.do(test_alert)
+    node.do(TEST_ALERT)
     node.wait_for("receiver", lambda: "test" in node.log("receiver").lower(), "the alert arrives")
-    node.write("/root/typed", f"stty cols 100 rows 30; TERM=xterm {top}")
+
+
+def assert_top_shows_the_report(node: Machine) -> None:
+    """Assert that `leader top` shows the README's `leader-once` job as done."""
+    node.write("/root/typed", f"stty cols 100 rows 30; TERM=xterm {TOP}")
     quit_when_done = "until grep -qs 'report.*done' /root/top; do sleep 0.5; done; printf q"
     node.do(f"({quit_when_done}) | script -qefc 'sh /root/typed' /root/top", within_s=RUN_TIMEOUT_S)
 
 
 @pytest.mark.parametrize("installer", ["package", "pip"])
-def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(
+def test_quick_start_runs_an_is_leader_job_once_a_minute_and_then_records_a_run(
     deb: Path, wheels: Path, installer: str
 ) -> None:
-    """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox.
-
-    The last machine is an observer, whose configuration file ends with another table than the others'.
-    """
+    """Real cron starts both jobs on one machine, and apprise delivers from inside the agent's sandbox."""
     with bare_machines(deb) as nodes:
         enable_ssh(nodes)
+        # Step 1.
         for node in nodes:
             start_cron(node)
             if installer == "pip":
@@ -141,43 +192,49 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(
                 run_in_source(node, INSTALL_WITH_PIP)
             else:
                 node.do(readme_script(INSTALL_PACKAGE))
-        output = nodes[0].do(readme_script(SET_UP))
-        assert "1 of 3 Redis servers" in output
+            assert node.do(f"PATH={CRON_PATH} command -v leader") == "/usr/bin/leader"
+
+        # Steps 2 and 3.
+        outputs = [nodes[0].do(readme_script(SET_UP))]
         token = nodes[0].do(PRINT_TOKEN)
-        observer = nodes[-1]
-        for count, node in enumerate(nodes[1:], start=2):
-            output = pasted(node, f"{JOIN.strip()} --observer" if node is observer else JOIN, token)
-            assert "sends no alerts" in output
+        outputs += [pasted(node, JOIN, token) for node in nodes[1:]]
+        for count, output in enumerate(outputs, start=1):
             assert f"{count} of 3 Redis servers" in output
+            assert "sends no alerts" in output
+            assert re.search(r"(?s)root  leader is-leader && JOB.*SHELL=/usr/bin/leader-once", output)
             assert token not in output
+
+        # Steps 4 and 5. Many readers stop here.
         for node in nodes:
-            node.do(readme_script(GUARD))
-            output = node.do(readme_script(PERMIT + LOCAL_ALERTS), within_s=180)
+            node.do(readme_script(GUARD_WITH_IS_LEADER))
+        assert_is_leader_job_runs_once_a_minute(nodes)
+
+        # Steps 6 and 7.
+        for node in nodes:
+            output = node.do(readme_script(LOCAL_ALERTS), within_s=180)
+            assert_test_alert_arrives(node)
+            output += node.do(readme_script(PERMIT), within_s=180)
             assert output.count("saved; the agent has reloaded") == 2, output
             assert LOCAL_SERVER not in output
+
+        # Step 8.
+        for node in nodes:
+            node.do(readme_script(GUARD_WITH_ONCE))
+        assert_top_shows_the_report(nodes[-1])
+        until(lambda: run_minutes(nodes), "cron mails the job's output", poll_s=0.5)
+
         assert_remote_change_needs_sudo(nodes[0], nodes[1])
-
-        # As at the next boot, both services read the edited file from the start.
-        observer.do("systemctl restart leader-redis leader")
-        # An agent rightly warns of a stall of the machine.
-        healthy = re.compile(r"LEADER (OK|WARNING - this agent stalled).* instances=3;.* leaderless=0;")
-        until(lambda: healthy.match(observer.run("leader health").output), "the observer is healthy again")
-        assert observer.shown("leader-redis", "ActiveState") == "active"
-
-        # Each poll starts processes, which would take CPU time from other tests for a minute.
-        until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=0.5)
-        until(lambda: re.search(r"report .*done", observer.run("leader jobs").output), "the run is recorded")
-        assert_check_passes(nodes)
-        assert not run_minutes([observer])
+        follower = next(node for node in nodes if not node.succeeds("leader is-leader"))
+        restart_services(follower)
         minutes = run_minutes(nodes)
         assert len(minutes) == len(set(minutes))
         # The doctor rightly reports a server as critical if a stall outlasts its probe.
-        until(lambda: "CRITICAL" not in observer.run("leader doctor").output, "nothing is critical")
+        until(lambda: "CRITICAL" not in follower.run("leader doctor").output, "nothing is critical")
         assert_daily_commands_work(nodes)
 
 
 def test_pip_nodes_on_existing_servers_have_all_safeguards_and_run_is_leader_once_a_minute(deb, wheels):
-    """The README's first crontab runs beside the quick start's. The probes' port is on before others join."""
+    """The README's first crontab runs beside `leader-once`. The probes' port is on before others join."""
     with bare_machines(deb, ADDRESSES[:4]) as (*nodes, servers):
         start_listed_servers(servers, SET_UP_WITH_URLS)
         for node in nodes:
@@ -191,11 +248,12 @@ def test_pip_nodes_on_existing_servers_have_all_safeguards_and_run_is_leader_onc
             node.do(re.search("leader config set api.listen .*", output)[0].strip())
         for node, address in zip(nodes, ADDRESSES, strict=False):
             servers.do(f"curl --fail http://{address}:8009/livez")
-            node.do(readme_script(GUARD + PERMIT + LOCAL_ALERTS), within_s=180)
+            node.do(readme_script(LOCAL_ALERTS + PERMIT + GUARD_WITH_ONCE), within_s=180)
             node.write("/usr/local/bin/refresh-cache", "#!/bin/sh\ndate +%s >> /var/tmp/starts\n", 0o755)
             node.write("/run/crontab", blocks("crontab")[0])
             node.do("crontab /run/crontab")
-        assert_check_passes(nodes)
+        assert_test_alert_arrives(nodes[-1])
+        assert_top_shows_the_report(nodes[-1])
 
         def minutes() -> list[int]:
             starts = "".join(node.run("cat /var/tmp/starts").output for node in nodes)

@@ -129,6 +129,7 @@ def test_setup_without_the_option_installs_nothing_and_mentions_it(node):
     """Its advice names the commands where they are."""
     output = node.do("/opt/leader/bin/leader setup 10.0.0.11")
     assert INSTALL_SERVICE in output
+    assert "root  /opt/leader/bin/leader is-leader && JOB" in output
     assert "SHELL=/opt/leader/bin/leader-once" in output
     assert not node.succeeds(f"test -e {UNIT} || test -e /usr/bin/leader || id leader")
 

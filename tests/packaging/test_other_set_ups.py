@@ -9,6 +9,7 @@ from tests.packaging.machine import SHARED
 from tests.packaging.test_five_minutes import (
     RUN_TIMEOUT_S,
     pasted,
+    restart_services,
     run_minutes,
     start_cron,
 )
@@ -18,7 +19,7 @@ from tests.support.certificates import Authority
 from tests.support.pages import blocks
 from tests.support.polling import until
 from tests.support.quick_start import (
-    GUARD,
+    GUARD_WITH_ONCE,
     INSTALL_PACKAGE,
     JOIN,
     LOCAL_ALERTS,
@@ -49,8 +50,8 @@ def install(nodes):
 
 
 def finish_quick_start(nodes):
-    """Follow steps 4 to 6, and wait until the job is listed as done."""
-    for step in (GUARD, PERMIT, LOCAL_ALERTS):
+    """Follow steps 6 to 8, and wait until the job is listed as done."""
+    for step in (LOCAL_ALERTS, PERMIT, GUARD_WITH_ONCE):
         for node in nodes:
             node.do(readme_script(step), within_s=180)
     until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=0.5)
@@ -66,8 +67,10 @@ def test_two_machines_with_an_observer_survive_the_loss_of_the_leader(deb):
         install(nodes)
         token = first.do(readme_script(SET_UP + PRINT_TOKEN)).splitlines()[-1]
         pasted(second, JOIN, token)
-        pasted(observer, JOIN_AS_OBSERVER, token)
+        assert "sends no alerts" in pasted(observer, JOIN_AS_OBSERVER, token)
         observer.do(readme_script(LOCAL_ALERTS), within_s=180)
+        # An observer's file ends with another table than the others'. Both services must still accept it.
+        restart_services(observer)
         finish_quick_start([first, second])
 
         leader = until(lambda: leader_of(nodes), "a node leads")

@@ -97,9 +97,19 @@ def print_next_steps(config: Config, *, has_joined: bool = False) -> None:
     if config.node.observer:
         print("This node is an observer: it never leads, and needs no crontab.")
         return
-    guard = local_host().once_shell
-    print(f"Install the same crontab on every node, with this line above the jobs: SHELL={guard}")
+    print_crontab_examples()
     warn_without_cron()
+
+
+def print_crontab_examples() -> None:
+    """Show how to guard a job with `is-leader`, and with `leader-once`."""
+    once_shell = local_host().once_shell
+    # Both commands are in one directory. Unless that is /usr/bin, cron's PATH may lack it.
+    program = shlex.quote(once_shell.removesuffix("-once").removeprefix("/usr/bin/"))
+    print("Install the same crontab on every node. In /etc/cron.d, this line runs JOB only on the leader:")
+    print(f"    * * * * *  root  {program} is-leader && JOB")
+    print("Or, to record results and start each run once even in a failover, put this above the jobs:")
+    print(f"    SHELL={once_shell}")
 
 
 def warn_without_cron() -> None:

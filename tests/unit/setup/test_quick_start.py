@@ -10,7 +10,7 @@ from leader.config.load import load, load_for_redis_server
 from leader.errors import ConfigurationError
 from leader.reconfigure import setting_host
 from leader.setup.files import render_configuration
-from tests.support.pages import blocks
+from tests.support.quick_start import ALERTS, PERMIT
 
 URLS = [f"redis://10.0.{number}.11:7380" for number in range(3)]
 ENDS_WITH_QUORUM = render_configuration(URLS, "", password=False, certificate=False)
@@ -34,8 +34,7 @@ def test_readme_settings_load_and_change_nothing_else(
     monkeypatch.setenv("LEADER_CONFIG", str(file))
     monkeypatch.setattr(setting_host, "fetch_running_quorum", lambda: None)
     before = load(str(file), {})
-    steps = "".join(block for block in blocks("sh", "Quick start") if "config set" in block)
-    for line in steps.replace("\\\n", "").splitlines():
+    for line in (ALERTS + PERMIT).replace("\\\n", "").splitlines():
         assert CliRunner().invoke(app, line.removeprefix("leader config ")).exit_code == 0
     after = load(str(file), {})
     assert (len(after.jobs.on_trouble), after.jobs.users) == (1, ("deploy",))
