@@ -6,7 +6,8 @@
     ├── ConfigurationError             78  invalid configuration file or environment
     ├── AgentAlreadyRunningError       75  another agent holds the socket or the state directory
     ├── AgentUnreachable                3  the agent is down or hung, access is denied, or a response is stale
-    │   └── AgentResponseLostError      3  no response arrived; the request may still be executed
+    │   ├── AgentResponseLostError      3  no response arrived; the request may still be executed
+    │   └── RouteUnavailableError       3  the agent responded with an error, as when a feature is down
     ├── LeadershipLost                 75  this node no longer leads, so its work must stop
     ├── Undecided                      75  a tick was not claimed in time, and no other claim is known
     ├── Refused                         1  the agent or the operating system denied the operation
@@ -63,6 +64,14 @@ class AgentUnreachable(LeaderError):
 
 class AgentResponseLostError(AgentUnreachable):
     """A request was sent but no response arrived; the agent may still execute it."""
+
+
+class RouteUnavailableError(AgentUnreachable):
+    """The agent responded with an error, for example because the route's feature is down.
+
+    A screen may then leave out that part, since the verdict names each failed feature. It must not do so
+    after a timeout, of which the verdict knows nothing.
+    """
 
 
 class LeadershipLost(LeaderError):

@@ -107,6 +107,7 @@ def fetch_document(client: ReadOnlyAgentClient, path: str) -> dict[str, Any]:
     The CLI uses this for endpoints that have no method in the public client.
 
     Raises:
-        AgentUnreachable: the agent did not respond in time, or is too old to have the route.
+        AgentUnreachable: the agent did not respond in time.
+        RouteUnavailableError: it lacks the route, or the route's feature is down.
     """
     return client._get_json(path, client._deadline_ns())  # noqa: SLF001 - defined in this module

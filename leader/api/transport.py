@@ -21,7 +21,7 @@ from leader.base.durations import MILLISECOND_NS
 from leader.base.immutable import immutable
 from leader.base.sanitize import escape_control_characters
 from leader.base.snapshot import LeadershipStatus
-from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
+from leader.errors import AgentUnreachable, Refused, RouteUnavailableError, UnknownElection, UsageError
 from leader.fastpath import (
     build_request,
     connect,
@@ -246,12 +246,12 @@ def check_query_response(status: int, content: dict[str, Any], socket_path: str)
 
     Raises:
         UnknownElection: there is no such election.
-        AgentUnreachable: the agent reported another error.
+        RouteUnavailableError: the agent reported another error.
     """
     if status == NOT_FOUND and "elections" in content:
         raise UnknownElection(str(content["error"]))
     if "error" in content:
-        raise AgentUnreachable(f"the agent at {socket_path} gave no answer: {content['error']}")
+        raise RouteUnavailableError(f"the agent at {socket_path} gave no answer: {content['error']}")
     return content
 
 
@@ -262,7 +262,7 @@ def check_control_response(status: int, content: dict[str, Any], socket_path: st
         Refused: the agent rejected the request.
         UsageError: the request is invalid.
         UnknownElection: there is no election of that name.
-        AgentUnreachable: the agent reported another error.
+        RouteUnavailableError: the agent reported another error.
     """
     if status in (FORBIDDEN, CONFLICT):
         raise Refused(str(content.get("error")))

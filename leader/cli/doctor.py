@@ -9,6 +9,7 @@ import math
 import os
 import sys
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -16,8 +17,7 @@ import typer
 from leader import __version__
 from leader.api.job_control import fetch_annotations, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
-from leader.api.transport import parse_json_object, send_request
-from leader.base.clock import now_ns, wall_ms
+from leader.base.clock import wall_ms
 from leader.base.durations import MILLISECOND_NS
 from leader.base.paths import choose_client_socket, may_exist
 from leader.base.plurals import format_count
@@ -43,12 +43,12 @@ from leader.doctor.probe_factory import make_probes
 from leader.doctor.safeguards import SAFEGUARD_OFF, check_safeguards, check_without_agent
 from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.errors import ConfigurationError, LeaderError, UsageError
+from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, RouteUnavailableError, UsageError
 from leader.jobs.options import parse_duration_option
 from leader.membership.entry import decode
 from leader.model.job_status import is_untracked
 from leader.problems.configured_safeguards import check_configured_safeguards
-from leader.problems.safeguards import SafeguardState
+from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, count_problems
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.setup.redis_server import runs_servers
@@ -271,10 +271,14 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     found += check(paths, loaded, socket, ClusterJobFacts(_fetch_job_names(agent) if paths else None, older))
     found += findings
     agent_facts, verdict = collect_agent_facts(agent)
-    found += check_local_node(loaded, agent_facts)
-    found += check_published_inventories(socket, timeout_ms)
-    findings, safeguard_facts = check_cluster_safeguards(loaded, agent, verdict)
-    found += findings
+    of_inventories, safeguards = [], None
+    try:
+        if verdict is not None:
+            of_inventories, safeguards = check_published_inventories(agent), fetch_safeguards(agent)
+    except AgentUnreachable as error:  # without these checks, "Nothing is wrong" would be a guess
+        agent_facts = replace(agent_facts, view=None, error=str(error))
+    findings, safeguard_facts = check_cluster_safeguards(loaded, safeguards, verdict)
+    found += [*check_local_node(loaded, agent_facts), *of_inventories, *findings]
     checked += safeguard_facts
     print_findings(found, checked, verdict, as_json=as_json, is_verbose=verbose)
     raise typer.Exit(int(needs_attention(found)) if loaded or is_skipped else ConfigurationError.exit_code)
@@ -430,30 +434,31 @@ def _observations(sample: Iterable[RawNodeRegistryEntry]) -> list[nodes.Observed
     return [nodes.ObservedNodeRegistryEntry(entry, age_ms) for entry, age_ms in entries if entry]
 
 
-def check_published_inventories(socket: str, timeout_ms: int) -> list[DoctorFinding]:
+def check_published_inventories(agent: ReadOnlyAgentClient) -> list[DoctorFinding]:
     """Fetch every node's list of cron jobs from the agent, and return the problems found in those lists.
 
-    Return nothing if the agent is unreachable or too old; other checks report that.
+    Return nothing if the agent's inventory is down, which the verdict reports.
+
+    Raises:
+        AgentUnreachable: the agent did not respond in time.
     """
-    path, deadline_ns = choose_client_socket(os.environ, socket), now_ns() + timeout_ms * MILLISECOND_NS
     try:
-        document = parse_json_object(send_request(path, "/v1/inventory", deadline_ns)[1])
-    except (OSError, ValueError):
+        document = fetch_document(agent, "/v1/inventory")
+    except RouteUnavailableError:
         return []
     if "inventories" not in document:
         return []
-    annotations = fetch_annotations(make_client(socket, f"{timeout_ms}ms"))
+    annotations = fetch_annotations(agent)
     return [*check_inventories(document), *check_command_differences(annotations.command_differences)]
 
 
 def check_cluster_safeguards(
-    config: Config | None, agent: ReadOnlyAgentClient, verdict: Verdict | None
+    config: Config | None, report: SafeguardReport | None, verdict: Verdict | None
 ) -> tuple[list[DoctorFinding], list[str]]:
     """Return the findings about the safeguards, and a summary of those that are not off.
 
     Without the agent's report, only those that depend on this machine's configuration are checked.
     """
-    report = fetch_safeguards(agent)
     if report is None:
         return list(check_without_agent(check_configured_safeguards(config) if config else ())), []
     problems = verdict.problems if verdict else ()

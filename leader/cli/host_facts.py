@@ -5,6 +5,7 @@ import os
 import re
 import resource
 import socket
+from dataclasses import replace
 from pathlib import Path
 
 from leader.api.client import Client
@@ -12,7 +13,8 @@ from leader.base.clock import monotonic_ns, now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.base.files import read_stripped
 from leader.base.paths import may_exist
-from leader.cli.status import decode_response, wait_for_verdict
+from leader.cli.problems import decode_response
+from leader.cli.status import fetch_status, wait_for_verdict
 from leader.config.model import Config, WatchdogMode
 from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
@@ -28,10 +30,11 @@ def collect_agent_facts(agent: Client) -> tuple[AgentDiagnosticData, Verdict | N
     pid, uid = listener_credentials(agent.socket_path)
     try:
         verdict = wait_for_verdict(agent, wait_for_leaders=True)
+        view = replace(verdict.view, jobs=fetch_status(agent).jobs)  # a verdict's status has no jobs
         history = decode_response(agent, agent.history(), read_history)
     except AgentUnreachable as error:
         return AgentDiagnosticData(agent.socket_path, error=str(error), pid=pid, uid=uid), None
-    facts = AgentDiagnosticData(agent.socket_path, pid=pid, uid=uid, view=verdict.view, history=history)
+    facts = AgentDiagnosticData(agent.socket_path, pid=pid, uid=uid, view=view, history=history)
     return facts, verdict
 
 

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from leader.cli.control import SocketOption, TimeoutOption
-from leader.cli.status import DEFAULT_LIMIT, LONG_TIMEOUT, TIMEOUT
+from leader.cli.status import DEFAULT_LIMIT, HISTORY_TIMEOUT, VERDICT_TIMEOUT
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print the agent's API response as JSON.")]
 COMMAND = typer.Argument(help="The command, after --.", metavar="-- CMD…")
@@ -177,7 +177,7 @@ def jobs(
     ),
     as_json: AsJson = False,
     socket: SocketOption = "",
-    timeout: TimeoutOption = LONG_TIMEOUT,
+    timeout: TimeoutOption = VERDICT_TIMEOUT,
 ) -> None:
     """Show each job's recent runs: running, done, failed, stopped, interrupted or missed."""
     raise NotImplementedError
@@ -190,7 +190,7 @@ def history(
     ),
     as_json: AsJson = False,
     socket: SocketOption = "",
-    timeout: TimeoutOption = TIMEOUT,
+    timeout: TimeoutOption = HISTORY_TIMEOUT,
 ) -> None:
     """Show past leaders, why each leadership ended, and when this node froze or its clock jumped."""
     raise NotImplementedError
@@ -206,7 +206,7 @@ def status(
     safeguards: bool = typer.Option(False, "--safeguards", help="Only the safeguards, with all reasons."),
     as_json: AsJson = False,
     socket: SocketOption = "",
-    timeout: TimeoutOption = TIMEOUT,
+    timeout: TimeoutOption = VERDICT_TIMEOUT,
 ) -> None:
     """Show the verdict, leaders, jobs, nodes and Redis servers; a pipe or one election gets details."""
     raise NotImplementedError
@@ -217,7 +217,7 @@ def health(
     live: bool = typer.Option(False, "--live", help="Only ask whether the agent works; exit 0 or 1."),
     ready: bool = typer.Option(False, "--ready", help="Only ask whether it reaches a majority; exit 0 or 1."),
     socket: SocketOption = "",
-    timeout: TimeoutOption = LONG_TIMEOUT,
+    timeout: TimeoutOption = VERDICT_TIMEOUT,
 ) -> None:
     """Print a Nagios status line with performance data; exit 0 OK, 1 WARNING, 2 CRITICAL or 3 UNKNOWN.
 

@@ -76,16 +76,12 @@ def read_job(document: Mapping[str, Any]) -> JobView:
     return _decode_response(JobView, document, "a job")
 
 
-def read_problems(document: Mapping[str, Any]) -> ProblemReport:
-    """Decode the response of `/v1/problems`; raise ValueError if it is invalid."""
-    return _decode_response(ProblemReport, document, "the problems")
-
-
 def read_verdict(document: Mapping[str, Any]) -> Verdict:
     """Decode the response of `/v1/verdict`; raise ValueError if it is invalid."""
     view = read_agent(document.get("status", {}))
     reminders, drain = (printable(str(document.get(key, ""))) for key in ("mute", "drain"))
-    return Verdict(view, read_problems(document), bool(document.get("is_pending")), reminders, drain)
+    report = _decode_response(ProblemReport, document, "the problems")
+    return Verdict(view, report, bool(document.get("is_pending")), reminders, drain)
 
 
 def read_history(document: Mapping[str, Any]) -> LeadershipHistoryView:

@@ -5,10 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import SECOND_NS
-from leader.base.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, StallOrClockJumpView
-from leader.base.steps import Steps
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, StallOrClockJumpView
 from leader.cli.main import main
 from leader.problems.verdict import PENDING_MESSAGE
 from tests.unit.api.fakes import FakeSource, thread
@@ -110,23 +108,6 @@ def test_health_waits_for_the_verdict_of_a_starting_agent_until_its_timeout(  # 
     assert len(pauses) == waited_s
 
 
-def test_health_does_not_join_an_early_status_with_later_problems(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """The majority arrives between two requests."""
-
-    class RecoveringSource(StartingSource):
-        def recent_runs(self) -> Steps[list[JobView]]:
-            self.pending_verdicts = 2  # only the request for the status reads the runs
-            return super().recent_runs()
-
-        async def refresh_runs(self, _only: str = "") -> None:
-            self.pending_verdicts = 0
-
-    assert health(RecoveringSource(), tmp_path) == OK
-    assert "no majority" not in capsys.readouterr().out
-
-
 @pytest.mark.usefixtures("pauses")
 def test_status_says_that_a_starting_agent_has_no_verdict(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -157,10 +138,10 @@ def test_health_reports_internal_error_as_unknown(
 ) -> None:
     """The monitoring system gets one line that blames the check, not the cluster."""
 
-    def status(_: ReadOnlyAgentClient) -> dict[str, object]:
+    def fetch_verdict(*_: object, **__: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(ReadOnlyAgentClient, "status", status)
+    monkeypatch.setattr("leader.cli.status.fetch_verdict", fetch_verdict)
     assert health(FakeSource(), tmp_path) == UNKNOWN
     told = capsys.readouterr()
     assert (told.out.startswith("LEADER UNKNOWN - a bug in leader (ZeroDivisionError"), told.err) == (

@@ -12,6 +12,7 @@ import pytest
 from leader.base.snapshot import LeadershipHistoryView
 from leader.model.job_status import LateRunForecast
 from leader.tui.top.app import OFFLINE_MESSAGE
+from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, PAUSED, node
 from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
@@ -279,6 +280,39 @@ async def test_top_shows_stalled_agent_as_offline() -> None:
         await shows(pilot, OFFLINE_MESSAGE)
         agent.is_offline = False
         await eventually(lambda: OFFLINE_MESSAGE not in screen(pilot))
+
+
+@pytest.mark.parametrize(
+    ("error", "message"),
+    [(AgentOfflineError("timeout"), OFFLINE_MESSAGE), (AgentRejectedRequestError("a bug"), "a bug")],
+    ids=["timeout", "error response"],
+)
+async def test_top_does_not_say_ok_while_only_the_request_for_the_verdict_fails(error, message) -> None:
+    """That holds for the first screen, and after an earlier verdict."""
+    agent = FakeAgent(replace(HEALTHY, jobs=()))
+    agent.errors["verdict"] = error
+    async with top(agent) as pilot:
+        await shows(pilot, message)
+        assert "no problems" not in screen(pilot)
+        agent.errors.clear()
+        agent.publish(GAINED)
+        await shows(pilot, "no problems")
+        agent.errors["verdict"] = error
+        agent.publish(GAINED)
+        await shows(pilot, message)
+        assert "no problems" not in screen(pilot)
+
+
+async def test_top_says_that_the_job_list_is_not_up_to_date_while_its_request_times_out() -> None:
+    """Otherwise the screen would look like that of a cluster without jobs."""
+    agent = FakeAgent(HEALTHY)
+    agent.job_report, agent.errors["job_status"] = JOBS, AgentOfflineError("timeout")
+    async with top(agent) as pilot:
+        await shows(pilot, "web-1", "the job list is not up to date: timeout")
+        agent.errors.clear()
+        agent.publish(GAINED)
+        await shows(pilot, "archive")
+        assert "not up to date" not in screen(pilot)
 
 
 async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
