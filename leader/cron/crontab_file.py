@@ -19,11 +19,12 @@ from pathlib import Path
 from leader.base.immutable import immutable
 from leader.cron.acceptance import has_valid_name, has_valid_permissions, system_uids
 from leader.cron.dialects import CronDialect
-from leader.cron.ownership import CRON_D, SYSTEM, SYSTEM_CRONTAB, crontab_user
+from leader.cron.ownership import SYSTEM, crontab_user
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.spool_header import strip_spool_header
 from leader.cron.syntax import encode
 from leader.jobs.crontab_shell import current_user
+from leader.model.inventory import CRON_D, SYSTEM_CRONTAB
 
 MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""

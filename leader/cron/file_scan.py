@@ -30,6 +30,7 @@ from leader.model.inventory import (
     CrontabIssue,
     GuardedCrontabLine,
     IncompleteScanReason,
+    is_system_crontab,
 )
 from leader.model.runs import JobKey
 from leader.model.schedule import TimeZone
@@ -156,7 +157,9 @@ class CrontabFileScanner:
                     elif os.path.lexists(socket):
                         of_other_agents.add(guarded.number)
             except (UnresolvableCronLineError, ValueError):
-                if self.host.may_claim(line.entry.user or crontab.owner):
+                asks_for_leader = any(call.name == "is-leader" for _, call in line.calls)
+                may_claim = self.host.may_claim(line.entry.user or crontab.owner)
+                if may_claim or (asks_for_leader and is_system_crontab(crontab.name)):
                     unresolved.append(line.entry.number)
         return [line for line in lines if line.election in self.elections], unresolved, of_other_agents
 
@@ -186,7 +189,7 @@ def ignored_copies(scans: Collection[CrontabFileScan]) -> set[str]:
 
 
 def _contents(crontab: ParsedCrontab, lines: Collection[GuardedCrontabLine]) -> frozenset[JobKey | str]:
-    jobs, texts = [line for line in lines if line.may_claim], crontab.text.split("\n")
+    jobs, texts = [line for line in lines if line.is_protected], crontab.text.split("\n")
     numbers = {line.entry.number for line in crontab.lines if line.is_guarded or line.is_launcher}
     numbers.update(line.number for line in crontab.crontab.invalid)
     unknown = (texts[number - 1] for number in numbers - {line.number for line in jobs})
@@ -204,5 +207,5 @@ def _as_ignored(
         cause = CrontabIssue(WRONG_PERMISSIONS, scan.name)
     # The cause comes first, so that no limit drops it. An older sender knows only this finding.
     findings = [cause, *(finding for finding in scan.findings if finding != cause)]
-    ignored = [line for line in lines if line.may_claim]
+    ignored = [line for line in lines if line.is_protected]
     return replace(scan, findings=findings, ignored_files=[cause], ignored_lines=ignored)

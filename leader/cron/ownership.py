@@ -5,8 +5,8 @@ after the schedule in their own crontab, and have root's launcher start that lin
 """
 
 from leader.base.immutable import immutable
+from leader.model.inventory import is_system_crontab
 
-SYSTEM_CRONTAB, CRON_D = "/etc/crontab", "/etc/cron.d"
 CRON_SPOOLS = ("/var/spool/cron/crontabs", "/var/spool/cron", "/var/spool/cron/tabs", "/etc/crontabs")
 """The directories of users' crontabs on Debian, Red Hat, SUSE and Alpine."""
 
@@ -29,7 +29,7 @@ def crontab_owner(path: str) -> CrontabOwner | None:
     directory, _, name = path.rpartition("/")
     if name in ("", ".", ".."):
         return None
-    if path == SYSTEM_CRONTAB or directory == CRON_D:
+    if is_system_crontab(path):
         return SYSTEM
     return CrontabOwner(name) if directory in CRON_SPOOLS else None
 

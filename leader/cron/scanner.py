@@ -132,7 +132,7 @@ class CrontabScanner:
         room -= len(refused) + len(unguarded)
         ignored, _ = _share_limit([scan.ignored_lines for scan in privileged], room)
         # A job that another file has does not stop.
-        scheduled = {line.job_key for line in lines if line.may_claim}
+        scheduled = {line.job_key for line in lines if line.is_protected}
         launcher_users = {user for scan in (*privileged, *others) for user in scan.launcher_users}
         return CrontabInventory(
             tuple(

@@ -13,10 +13,12 @@ from leader.model.inventory import (
     NOT_RELOADED,
     CronGuardCommand,
     CrontabIssue,
+    GuardedCrontabLine,
     IncompleteScanReason,
 )
 from leader.model.job_status import CommandDifference
 from leader.problems.node_problems import describe_scan_error
+from leader.problems.safeguard_rules import UNPROTECTED_LINE_IMPACT
 
 SCAN_REMEDIES: Mapping[str, str] = {
     IncompleteScanReason.UNREADABLE: (
@@ -99,23 +101,27 @@ def _not_reloaded(nodes: str, path: str) -> DoctorFinding:
 
 
 def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Report users who run `leader is-leader` from cron but are missing from the [jobs] users setting.
-
-    A planned leader change does not wait for their jobs. Only each user's first crontab line is reported.
-    """
+    """Report the first `is-leader` line in the own crontab of each user who is not in [jobs] users."""
     lines = [
         line
         for line in inventory["lines"]
-        if line["guard"] == CronGuardCommand.IS_LEADER and not line["may_claim"]
+        if line["guard"] == CronGuardCommand.IS_LEADER and not _is_protected(line)
     ]
     for user, line in sorted({line["user"]: line for line in reversed(lines)}.items()):
         yield DoctorFinding(
             FindingSeverity.INFO,
             "crontab-user-unprotected",
             f"{line['file']}:{line['number']} on {nodes}: the user {user} is not in [jobs] users",
-            "this user's lines run, but hand-overs do not wait for them and leadership does not follow them",
+            f"this user's job runs, but {UNPROTECTED_LINE_IMPACT}",
             f"to protect them, run on every node: {add_job_user_command(user)}",
         )
+
+
+def _is_protected(line: Mapping[str, Any]) -> bool:
+    """Apply `GuardedCrontabLine.is_protected` to a line of `/v1/inventory`."""
+    return GuardedCrontabLine(
+        "", **{name: line[name] for name in ("guard", "file", "may_claim")}
+    ).is_protected
 
 
 def _check_time_zones(document: Mapping[str, Any]) -> Iterator[DoctorFinding]:
@@ -123,7 +129,7 @@ def _check_time_zones(document: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     groups: dict[int, list[str]] = {}
     for node in document["nodes"]:
         inventory = document["inventories"].get(node["inventory"])
-        if inventory and any(line["may_claim"] for line in inventory["lines"]):
+        if inventory and any(map(_is_protected, inventory["lines"])):
             groups.setdefault(inventory["time_zone_group"], []).append(
                 f"{node['name']} ({inventory['time_zone']})"
             )

@@ -17,7 +17,8 @@ from dataclasses import field, replace
 from leader.base.durations import MINUTE_MS
 from leader.base.immutable import immutable
 from leader.cron.dialects import BUSYBOX, CRONIE, CronDialect
-from leader.cron.ownership import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+from leader.cron.ownership import CRON_SPOOLS
+from leader.model.inventory import CRON_D, SYSTEM_CRONTAB
 
 BUSYBOX_CHECK_INTERVAL_MS = 10_000
 """While a job runs. Otherwise it checks once a minute, as the others do."""

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from leader.base.files import file_version
 from leader.base.immutable import immutable
-from leader.cron.ownership import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
-from leader.model.inventory import LOCALTIME
+from leader.cron.ownership import CRON_SPOOLS
+from leader.model.inventory import CRON_D, LOCALTIME, SYSTEM_CRONTAB
 
 FILES = (SYSTEM_CRONTAB, LOCALTIME, "/etc/passwd", "/etc/group")
 MAX_QUICK_PATHS = 200

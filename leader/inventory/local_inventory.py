@@ -236,7 +236,7 @@ class LocalCrontabInventory:
 def _without_refused_users(inventory: CrontabInventory) -> CrontabInventory:
     return replace(
         inventory,
-        lines=tuple(line for line in inventory.lines if line.may_claim),
+        lines=tuple(line for line in inventory.lines if line.is_protected),
         findings=tuple(finding for finding in inventory.findings if finding.code != USER_REFUSED),
     )
 

@@ -183,7 +183,7 @@ def _with_unknown_version(file: TrackedCrontab) -> TrackedCrontab:
 def _lines_by_file(inventory: CrontabInventory) -> dict[str, LoadedLines]:
     by_file: dict[str, list[GuardedCrontabLine]] = {}
     for line in inventory.lines:
-        if line.may_claim:
+        if line.is_protected:
             by_file.setdefault(line.file, []).append(line)
     return {LOCALTIME: LoadedLines(digest=digest_of(repr(_offsets(inventory.zone))))} | {
         name: LoadedLines(
@@ -211,7 +211,10 @@ def _with_findings(
 ) -> CrontabInventory:
     # A job that has moved to another file may still start from its old one.
     old_jobs = {job for versions in outdated.values() for lines in versions for job in lines.jobs}
-    names = {*outdated, *(line.file for line in inventory.lines if line.may_claim and line.job in old_jobs)}
+    names = {
+        *outdated,
+        *(line.file for line in inventory.lines if line.is_protected and line.job in old_jobs),
+    }
     if not inventory.elections:
         names.discard(LOCALTIME)
     if not names:

@@ -12,7 +12,7 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_MS
 from leader.base.files import file_version
 from leader.cron.detection import debian_revision
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
-from leader.cron.ownership import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+from leader.cron.ownership import CRON_SPOOLS
 from leader.inventory.crontab_versions import (
     CrontabFileStatus,
     CrontabVersion,
@@ -20,7 +20,7 @@ from leader.inventory.crontab_versions import (
     crontab_versions,
 )
 from leader.inventory.wire import digest_of
-from leader.model.inventory import LOCALTIME
+from leader.model.inventory import CRON_D, LOCALTIME, SYSTEM_CRONTAB
 
 PID_FILES = "/run/crond.pid", "/run/cron.pid"
 FIRST_TO_FOLLOW_ZONE = 152

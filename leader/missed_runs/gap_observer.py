@@ -12,6 +12,7 @@ from leader.election.leadership_status import last_renewal, sees_majority
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeadershipEndCause
+from leader.membership.entry import IS_LEADER_COVERAGE
 from leader.membership.registry import NodeRegistry
 from leader.missed_runs.cron_interruptions import CronInterruptionDetector
 from leader.missed_runs.gaps import (
@@ -105,6 +106,13 @@ class GapObserver:
             if since_ms < found.until_ms:
                 yield found.node, election, period
 
+    def overlooks_all_lines(self, node: str, election: str) -> bool:
+        """Return whether a node has 0.8, and so claims to have no line while its cron runs this node's."""
+        inventory, (_, entry) = self._cron.current.inventory, self._registry.nodes().get(node, (0, None))
+        if inventory is None or entry is None or node == self._node:
+            return False
+        return election in inventory.elections_unknown_to_0_8 and IS_LEADER_COVERAGE not in entry.features
+
     def _observe_lease(self, election: str) -> None:
         elector, tracker = self._driver.electors[election], self._trackers[election]
         now, now_ms = clock.now_ns(), clock.wall_ms()
@@ -127,7 +135,9 @@ class GapObserver:
 
         def state_of(node: str) -> CronReadiness:
             report = (entries[node][1].readiness or {}).get(election) if node in entries else None
-            return CronReadiness.UNKNOWN if report is None else report.state
+            if report is None or self.overlooks_all_lines(node, election):
+                return CronReadiness.UNKNOWN
+            return report.state
 
         def was_unfit(node: str) -> bool:
             published = entries[node][1].ended if node in entries else ()

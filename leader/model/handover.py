@@ -38,10 +38,7 @@ class HandoverBlackoutWindow:
 
 
 def is_leader_lines(node: NodeCronSnapshot, election: str | None = None) -> list[GuardedCrontabLine]:
-    """Return a node's crontab lines that use `leader is-leader`, for one election or for all.
-
-    Lines of users who are not authorized to run cluster jobs are left out.
-    """
+    """Return a node's protected lines that use `leader is-leader`, for one election or for all."""
     return [line for line in node.lines(election) if line.guard == CronGuardCommand.IS_LEADER]
 
 

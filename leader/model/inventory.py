@@ -35,6 +35,7 @@ USER_REFUSED = "crontab-user-refused"
 SHELL_OVERRIDDEN = "crontab-shell-overridden"
 """The finding for a second `SHELL=`, which takes the guard from the lines below it."""
 LOCALTIME = "/etc/localtime"
+SYSTEM_CRONTAB, CRON_D = "/etc/crontab", "/etc/cron.d"
 
 
 class CronGuardCommand(StrEnum):
@@ -63,6 +64,11 @@ LOCAL_SCAN_ERRORS = (
     IncompleteScanReason.UNRESOLVED,
 )
 """These affect one file or line. Any other error, even one from a later version, may affect all lines."""
+
+
+def is_system_crontab(path: str) -> bool:
+    """Return whether a path is where cron reads crontabs whose lines name their user."""
+    return path == SYSTEM_CRONTAB or path.rpartition("/")[0] == CRON_D
 
 
 @immutable
@@ -97,7 +103,7 @@ class GuardedCrontabLine:
     file: str = ""
     number: int = 0
     may_claim: bool = True
-    """Whether the user may claim jobs. Other users' lines are only displayed."""
+    """Whether the user may claim jobs."""
     is_predictable: bool = True
     """Whether the guard is the unconditional first command, on a fixed schedule longer than the gap."""
     catch_up_ms: int = 0
@@ -111,6 +117,15 @@ class GuardedCrontabLine:
 
     It is only displayed. Commands may differ on purpose, so no decision and no comparison of lines uses it.
     """
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether the line counts for cron failover, hand-overs and reports. Other lines are only displayed.
+
+        Any user can write a crontab of their own, and must not move the leadership with it. But only root can
+        write a system crontab, and `is-leader` claims nothing. So the user of such a line does not matter.
+        """
+        return self.may_claim or (self.guard == CronGuardCommand.IS_LEADER and is_system_crontab(self.file))
 
     @property
     def key(self) -> LineKey:
@@ -219,8 +234,13 @@ class CrontabInventory:
 
     @cached_property
     def elections(self) -> frozenset[str]:
-        """The names of the elections in the crontabs, ignoring lines of users who may not run jobs."""
-        return frozenset(line.election for line in self.lines if line.may_claim)
+        """The names of the elections that have a protected line."""
+        return frozenset(line.election for line in self.lines if line.is_protected)
+
+    @cached_property
+    def elections_unknown_to_0_8(self) -> frozenset[str]:
+        """The elections for which an agent of 0.8 finds no line here: it counts only permitted users."""
+        return self.elections - {line.election for line in self.lines if line.may_claim}
 
     @cached_property
     def once_lines(self) -> Mapping[TimeZone, list[GuardedCrontabLine]]:
@@ -233,10 +253,10 @@ class CrontabInventory:
 
     @cached_property
     def lines_by_job(self) -> Mapping[tuple[str, str], list[GuardedCrontabLine]]:
-        """The authorized lines, by job name and election."""
+        """The protected lines, by job name and election."""
         by_job: dict[tuple[str, str], list[GuardedCrontabLine]] = {}
         for line in self.lines:
-            if line.may_claim:
+            if line.is_protected:
                 by_job.setdefault((line.job, line.election), []).append(line)
         return by_job
 

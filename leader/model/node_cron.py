@@ -109,12 +109,12 @@ class NodeCronSnapshot:
         return self.inventory is not None and self.inventory.are_lines_reliable and not self.status.is_stale
 
     def lines(self, election: str | None = None) -> list[GuardedCrontabLine]:
-        """Return the crontab lines of users authorized to run cluster jobs, for one election or for all."""
+        """Return the protected crontab lines, for one election or for all."""
         lines = self.inventory.lines if self.inventory else ()
-        return [line for line in lines if line.may_claim and election in (None, line.election)]
+        return [line for line in lines if line.is_protected and election in (None, line.election)]
 
     def job_lines(self, job: str, election: str) -> list[GuardedCrontabLine]:
-        """Return one job's authorized lines, without searching all lines."""
+        """Return one job's protected lines, without searching all lines."""
         return self.inventory.lines_by_job.get((job, election), []) if self.inventory else []
 
     def unloaded_path(self, line: GuardedCrontabLine) -> str:
@@ -173,7 +173,9 @@ class NodeCronSnapshot:
         Times that cron might skip are omitted, such as those near a clock change. `is_running` means that
         the job's previous run may still be active. Some cron daemons skip the line in that case.
         """
-        if self.inventory is None or not (self.are_lines_reliable and line.may_claim and line.is_predictable):
+        if self.inventory is None or not (
+            self.are_lines_reliable and line.is_protected and line.is_predictable
+        ):
             return
         if is_running and self.inventory.skips_running_lines:
             return

@@ -10,14 +10,14 @@ from enum import StrEnum
 from itertools import count
 
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
-from leader.cron.ownership import CRON_D, CRON_SPOOLS
+from leader.cron.ownership import CRON_SPOOLS
 from leader.inventory.crontab_versions import (
     CrontabFileStatus,
     CrontabVersion,
     CrontabVersions,
     crontab_versions,
 )
-from leader.model.inventory import LOCALTIME
+from leader.model.inventory import CRON_D, LOCALTIME
 
 SPOOL = CRON_SPOOLS[0]
 SYSTEM_FILE, SPOOL_FILE = f"{CRON_D}/jobs", f"{SPOOL}/root"

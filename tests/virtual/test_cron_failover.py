@@ -223,9 +223,10 @@ def test_node_without_a_crontab_scan_is_no_successor(cluster):
 
 
 def test_only_priorities_count_in_an_election_without_cron_jobs(cluster):
-    """Neither an unknown cron nor the line of a user who may not run jobs makes the leader rank last."""
-    unprivileged = IS_LEADER_LINE.replace("root", "nobody")
-    a, _, _ = start_ranked(cluster, {"a": "", "b": unprivileged, "c": ""}, unscanned="c")
+    """Neither an unknown cron nor the own crontab of an unpermitted user makes the leader rank last."""
+    a, b, _ = start_ranked(cluster, dict.fromkeys("abc", ""), unscanned="c")
+    b.write_user_crontab("nobody", "* * * * * leader is-leader && report\n")
+    cluster.wait(seconds=10)
     a.cron.stop()
     a.output_of("leader step-down")
     cluster.wait_until("02:02:30")

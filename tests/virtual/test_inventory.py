@@ -31,7 +31,6 @@ def test_nodes_share_inventories_and_doctor_checks_them(cluster):
     cluster.wait(seconds=20)
     assert not inventory_of(a, seen_by=b)["complete"]
     assert "on a: the guard at /etc/cron.d/jobs:2" in findings(b, "crontab-inventory-incomplete")
-    assert "/etc/cron.d/jobs:2 on b: the user nobody" in findings(b, "crontab-user-unprotected")
     assert "a (Etc/UTC); b (Asia/Tokyo)" in findings(b, "node-time-zones")
 
 

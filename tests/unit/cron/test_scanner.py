@@ -211,6 +211,26 @@ def test_unprivileged_users_crontab_does_not_affect_readiness(tree: CrontabTree,
     assert (inventory.is_complete, inventory.elections) == (True, set())
 
 
+@pytest.mark.parametrize("file", [JOBS, "/etc/crontab"])
+def test_system_crontab_protects_only_the_is_leader_line_of_an_unpermitted_user(
+    tree: CrontabTree, file: str
+) -> None:
+    """The user still may not claim a job."""
+    tree.write("@daily nobody leader is-leader && a\n@daily nobody leader once x --election db -- b\n", file)
+    inventory = scan(tree)
+    assert [(line.may_claim, line.is_protected) for line in inventory.lines] == [
+        (False, True),
+        (False, False),
+    ]
+    assert inventory.elections == inventory.elections_unknown_to_0_8 == {"default"}
+
+
+def test_unresolved_is_leader_line_of_any_user_makes_a_system_crontab_incomplete(tree: CrontabTree) -> None:
+    """Otherwise nothing would say that the line has no protection."""
+    tree.write("@daily nobody leader is-leader $ELECTION && job\n")
+    assert not scan(tree).is_complete
+
+
 def test_scan_follows_rules_of_each_cron_dialect(tree: CrontabTree) -> None:
     """Crons differ in the files, variables and schedules that they read."""
     tree.write(LINE + "nonsense\n")

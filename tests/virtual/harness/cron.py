@@ -24,6 +24,8 @@ FIELD_PART = re.compile(r"(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?")
 FIELD_RANGES = (0, 59), (0, 23), (1, 31), (1, 12), (0, 7)
 MACROS = {"@hourly": "0 * * * *", "@daily": "0 0 * * *"}
 WRITABLE_BY_OTHERS = 0o022
+USERS = ("root", "nobody")
+"""All lines run as the test's user. So `nobody` suits only `is-leader`, which every user may call."""
 
 
 @dataclass(frozen=True)
@@ -62,7 +64,7 @@ def parse_crontab(text: str) -> list[Entry]:
             first, others = line.split(maxsplit=1)
             *fields, user, command = f"{MACROS.get(first, first)} {others}".split(maxsplit=6)
             values = tuple(_parse_field(*pair) for pair in zip(fields, FIELD_RANGES, strict=True))
-            if user != "root":
+            if user not in USERS:
                 raise ValueError(f"there is no user {user}")
             entries.append(Entry(tuple(fields), values, command, variables))
     return entries

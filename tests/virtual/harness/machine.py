@@ -183,6 +183,12 @@ class Machine:
         path = f"etc/cron.d/{name}"
         self.write_file(path, text, mode, (self.root / path).stat().st_mtime_ns if keep_mtime else None)
 
+    def write_user_crontab(self, user: str, text: str) -> None:
+        """Install a user's own crontab. The agent scans it, but the virtual cron does not run it."""
+        path = f"var/spool/cron/crontabs/{user}"
+        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
+        self.write_file(path, text, 0o600)
+
     def remove_crontab(self, name: str = "jobs") -> None:
         path = self.root / "etc/cron.d" / name
         self._remove_file(path)
