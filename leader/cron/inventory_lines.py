@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import os
+import re
 from collections.abc import Iterable, Iterator
 
 from leader.base.immutable import immutable
@@ -22,6 +23,8 @@ from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.schedule import Schedule, TimeZone
 
 AGENT_LOCATION_VARIABLES = ("LEADER_SOCKET", "LEADER_RUNTIME_DIR")
+SLEEP = re.compile(r"(?<![\w.-])u?sleep[\s(]")
+"""Finds the program, and the function in a one-liner such as `perl -e 'sleep rand 30'`."""
 
 
 class UnresolvableCronLineError(Exception):
@@ -37,7 +40,8 @@ class _CronLineGuardSettings:
     job: str
     election: str
     socket: str
-    is_unconditional: bool
+    is_called_on_time: bool
+    """Whether the line calls the guard at its due time. For `is-leader`, it is enough that it may."""
     gap_ms: int = DEFAULT_GAP_MS
     catch_up_ms: int = 0
 
@@ -57,7 +61,7 @@ def inventory_lines(
     zone_name = entry.zone_name(cron)
     zone = named_zone(zone_name) if zone_name else machine_zone
     is_delayed = cron.supports_random and entry.settings.get("RANDOM_DELAY", "0") != "0"
-    is_exact = not (is_delayed or line.stray_percents or line.character_fixes)
+    is_mistyped = bool(line.stray_percents or line.character_fixes)
     period_ms = shortest_period_ms(entry.schedule) or 0
     may_claim = crontab.host.may_claim(user)
     for guard in _guards(line, user, cron):
@@ -69,7 +73,8 @@ def inventory_lines(
             or set("$`") & set(guard.socket)
         ):
             raise UnresolvableCronLineError
-        is_predictable = is_exact and guard.is_unconditional and period_ms > guard.gap_ms
+        is_doubtful = is_delayed or (is_mistyped and guard.kind != CronGuardCommand.IS_LEADER)
+        is_predictable = guard.is_called_on_time and not is_doubtful and period_ms > guard.gap_ms
         guarded = GuardedCrontabLine(
             guard.job,
             guard.election,
@@ -201,7 +206,11 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
         elif call.name == "is-leader" and line.shell != ONCE_SHELL:
             election = (*call.parsed.names, "")[0]
             job = job_name_for_line(user, election, os.fsencode(line.script.text.text))
-            yield _CronLineGuardSettings(CronGuardCommand.IS_LEADER, job, election, socket, is_first)
+            # A `once` run is recorded as missed, which needs proof that the line called its guard. An
+            # `is-leader` run is only suspected, so `cd /srv && leader is-leader && job` counts too.
+            before = line.entry.line[line.entry.start : script.text.offsets[call.program.start]]
+            is_on_time = not SLEEP.search(before)
+            yield _CronLineGuardSettings(CronGuardCommand.IS_LEADER, job, election, socket, is_on_time)
 
 
 def _command_digest(line: CrontabLine, guard: _CronLineGuardSettings) -> int | None:

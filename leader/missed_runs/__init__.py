@@ -7,6 +7,7 @@
     gaps.py                 the lease renewals that this node saw          no node led for a period
     gaps.py                 the cron state of the previous leader          its cron had failed earlier
     cron_interruptions.py   the local cron's process ID and crontabs       the leader's cron was briefly out
+    ignored_crontabs.py     the leader's inventory                         its cron ignored a file
     line_history.py         since when the cluster has had each line       a run was due before a file's date
 
 Read `call_rules.py` first. `call_queue.py` does the I/O for calls, and `gap_observer.py` and `service.py`

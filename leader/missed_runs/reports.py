@@ -10,6 +10,7 @@ from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.runs import JobKey
 from leader.model.uncertain_runs import PossiblyMissedRunsReport
+from leader.problems.model import list_names
 
 MAX_LISTED_JOBS = 20
 MAX_DESCRIBED_JOBS = 3
@@ -29,6 +30,13 @@ def describe_interruption(period: LeaderlessPeriod) -> str:
     fault = "had no crontab" if period.cron_fault is CronReadiness.NO_LINES else "was not running"
     since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
     return f"cron on the leader {period.previous} {fault} at some time between {since} and {until}"
+
+
+def describe_ignored_file(period: LeaderlessPeriod, runs: Sequence[GuardedCrontabLine]) -> str:
+    """Describe a period in which the leader's cron ignored the files of these lines."""
+    since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
+    files = list_names(sorted({run.file for run in runs}))
+    return f"cron on the leader {period.previous} ignored {files} between {since} and {until}"
 
 
 def describe_unconfirmed(election: str, period: LeaderlessPeriod) -> str:

@@ -105,7 +105,10 @@ class GuardedCrontabLine:
     may_claim: bool = True
     """Whether the user may claim jobs."""
     is_predictable: bool = True
-    """Whether the guard is the unconditional first command, on a fixed schedule longer than the gap."""
+    """Whether the guard is the unconditional first command, on a fixed schedule longer than the gap.
+
+    `is-leader` may follow any command but `sleep`.
+    """
     catch_up_ms: int = 0
     """How late a missed run may start: LEADER_CATCH_UP or `--catch-up`. 0 means never."""
     can_start_late: bool = False
