@@ -9,6 +9,7 @@ from leader import __version__
 from leader.alerts import notifications
 from leader.alerts.alert_log import AlertLog
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine
+from leader.alerts.event_recorder import latest_reports_ms
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner
@@ -30,6 +31,7 @@ from leader.membership.entry import (
     SYNC_FAILING,
 )
 from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
+from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 from leader.problems.job_problems import job_problems
 from leader.problems.model import Problem, ProblemReport
@@ -74,6 +76,7 @@ class AlertService:
         self._commands = config.jobs.on_trouble
         self._program_errors = [""] * len(self._commands)
         self._receivers = [AlertCommandRunner(text, environment) for text in config.jobs.on_trouble]
+        self._alerts = tables.alerts
         self._failure_table = tables.delivery_failures
         self._due: dict[str, Sequence[Notification]] = {}
         """Each receiver's due notifications at the last check."""
@@ -95,6 +98,10 @@ class AlertService:
     def problems(self, of_jobs: Sequence[Problem]) -> ProblemReport:
         """Return the result of `job_problems` together with all other problems, which are evaluated now."""
         return self._engine.report(self.state(), of_jobs, _uptime_ms())
+
+    def uncertain_jobs(self) -> dict[JobKey, int]:
+        """Return when each `is-leader` job was last reported as possibly not run, if that was recently."""
+        return latest_reports_ms(self._alerts.values(), clock.wall_ms())
 
     async def send_test(self) -> list[str]:
         """Send a test alert through each alert command; return their errors, with "" for a success.

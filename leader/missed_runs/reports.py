@@ -9,11 +9,13 @@ from leader.missed_runs.gaps import LeaderlessPeriod
 from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.runs import JobKey
-from leader.model.uncertain_runs import PossiblyMissedRunsReport
+from leader.model.uncertain_runs import UNCERTAIN_RUN_CAVEAT, UNCERTAIN_RUNS_CAVEAT, PossiblyMissedRunsReport
 from leader.problems.model import list_names
 
 MAX_LISTED_JOBS = 20
 MAX_DESCRIBED_JOBS = 3
+MAX_EVENT_JOBS = 200
+"""Each job in the event gets a warning. An alert stores no more names."""
 
 
 def describe_change(election: str, period: LeaderlessPeriod) -> str:
@@ -56,7 +58,8 @@ def build_report(
     lines = ", ".join(f"{run.job} ({run.location})" for run in runs[:MAX_DESCRIBED_JOBS])
     if len(runs) > MAX_DESCRIBED_JOBS:
         lines += f" and {len(runs) - MAX_DESCRIBED_JOBS} more"
-    message = f"{lines} may not have run: {cause}"
+    caveat = UNCERTAIN_RUN_CAVEAT if len(runs) == 1 else UNCERTAIN_RUNS_CAVEAT
+    message = f"{lines} may not have run: {cause}; {caveat}"
     jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
     return PossiblyMissedRunsReport(election, since, until, period.previous, period.successor, jobs, message)
 
@@ -80,7 +83,7 @@ def publish_uncertain_runs(
         since=report.since,
         until=report.until,
         previous=report.previous,
-        jobs=",".join(report.jobs),
+        jobs=",".join(run.job for run in runs[:MAX_EVENT_JOBS]),
         count=len(runs),
         location=min(runs, key=lambda line: line.schedule.runs_per_month).location,
         reason=report.message,

@@ -6,6 +6,12 @@ from typing import Any, Self
 
 from leader.base.immutable import immutable
 
+UNCERTAIN_RUN_CAVEAT = "it may also have run once or twice, so check before you start it again"
+"""Most reported runs did start. Without this, a report about one that started twice invites a third start."""
+UNCERTAIN_RUNS_CAVEAT = "they may also have run once or twice, so check before you start them again"
+POSSIBLY_MISSED = "possibly missed"
+"""The `subject` of a `lost-runs` problem about an `is-leader` job."""
+
 
 @immutable
 class PossiblyMissedRunsReport:

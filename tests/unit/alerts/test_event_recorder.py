@@ -2,8 +2,9 @@
 
 import pytest
 
-from leader.alerts.event_recorder import EventAlertRecorder
+from leader.alerts.event_recorder import EventAlertRecorder, latest_reports_ms
 from leader.base import clock
+from leader.base.durations import HOUR_MS
 from leader.membership.registry import NodeRegistry
 from tests.simulation.alert_cluster import AlertCluster, MemoryTable
 
@@ -29,11 +30,14 @@ def test_other_node_sends_event_of_leader_whose_alerts_are_down(monkeypatch: pyt
     assert [entry.alert.problem.message for _, entry in cluster.messages] == ["sync was due"]
 
 
-def test_event_is_not_stored_if_no_node_has_an_alert_command() -> None:
-    """A command that is added later must not get old events."""
+def test_event_is_stored_closed_if_no_node_has_an_alert_command() -> None:
+    """A command that is added later must not get old events, but the job has a warning for an hour."""
     alerts = MemoryTable()
     EventAlertRecorder(alerts, NodeRegistry(), has_receivers=False).on_event(EVENT)
-    assert not alerts
+    (alert,) = alerts.values()
+    assert alert.is_closed
+    assert latest_reports_ms([alert], alert.raised_ms + HOUR_MS - 1) == {("sync", "default"): alert.raised_ms}
+    assert not latest_reports_ms([alert], alert.raised_ms + HOUR_MS)
 
 
 def test_malformed_event_is_logged_and_does_not_reach_the_publisher(caplog: pytest.LogCaptureFixture) -> None:
