@@ -1,6 +1,6 @@
 """The facts about a job's crontab lines that its history and its vetoes depend on."""
 
-from leader.model.inventory import GuardedCrontabLine
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 
@@ -30,6 +30,12 @@ class CrontabJobs:
             # sudo from such a line would otherwise count as removed, and its failures would raise no alert.
             self._keys = frozenset(key for each in inventories.values() if each for key in each.lines_by_job)
         return self._keys
+
+    def is_leader_jobs(self) -> list[str]:
+        """Return the sorted names of the `is-leader` lines in all nodes' crontabs, of any user."""
+        inventories = {id(node.inventory): node.inventory for node in self._cluster.inventories().values()}
+        lines = (line for each in inventories.values() if each for line in each.lines)
+        return sorted({line.job for line in lines if line.guard == CronGuardCommand.IS_LEADER})
 
     def lines(self, key: JobKey) -> list[GuardedCrontabLine] | None:
         """Return the job's lines on this node, or else those on another; None if a scan may yet find one."""

@@ -32,7 +32,9 @@ def describe_inactive_jobs(
         yield
     if removed:  # a job that has moved to another election is removed only from its old one
         removed -= {job for job, _ in history.crontabs.job_keys()}
-    sentences = [_describe_switch(switch, sorted(exempt), now_ms)] if switch else []
+    sentences = []
+    if switch:
+        sentences.append(_describe_switch(switch, sorted(exempt), history.crontabs.is_leader_jobs(), now_ms))
     if disabled:
         sentences.append(f"{names_are(sorted(disabled))} disabled until {_command('enable', disabled)}")
     if removed:
@@ -46,8 +48,13 @@ def _command(action: str, jobs: set[str]) -> str:
     return f"`leader job {action} {name_argument(*jobs) if len(jobs) == 1 else 'NAME'}`"
 
 
-def _describe_switch(switch: JobDisableRecord, exempt: list[str], now_ms: int) -> str:
-    jobs = f"all jobs except {list_names(exempt)}" if exempt else "all jobs"
+def _describe_switch(
+    switch: JobDisableRecord, exempt: list[str], is_leader_jobs: list[str], now_ms: int
+) -> str:
+    exceptions = [list_names(exempt)] if exempt else []
+    if is_leader_jobs:
+        exceptions.append(f"the is-leader lines ({list_names(is_leader_jobs)})")
+    jobs = f"all jobs except {' and '.join(exceptions)}" if exceptions else "all jobs"
     period = "until `leader job enable --all`"
     if switch.until_ms is not None:
         period = f"for {format_remaining(switch.until_ms - now_ms)}"
