@@ -3,6 +3,7 @@
 from leader.base.durations import DAY_MS
 from leader.base.sanitize import name_argument
 from leader.base.steps import Steps
+from leader.job_history.crontab_jobs import CrontabJobs
 from leader.job_history.removed_jobs import RemovedJobs
 from leader.job_history.store import JobHistoryStore
 from leader.model.job_history import JobHistory
@@ -32,9 +33,7 @@ def describe_inactive_jobs(
         yield
     if removed:  # a job that has moved to another election is removed only from its old one
         removed -= {job for job, _ in history.crontabs.job_keys()}
-    sentences = []
-    if switch:
-        sentences.append(_describe_switch(switch, sorted(exempt), history.crontabs.is_leader_jobs(), now_ms))
+    sentences = [_describe_switch(switch, sorted(exempt), history.crontabs, now_ms)] if switch else []
     if disabled:
         sentences.append(f"{names_are(sorted(disabled))} disabled until {_command('enable', disabled)}")
     if removed:
@@ -48,11 +47,9 @@ def _command(action: str, jobs: set[str]) -> str:
     return f"`leader job {action} {name_argument(*jobs) if len(jobs) == 1 else 'NAME'}`"
 
 
-def _describe_switch(
-    switch: JobDisableRecord, exempt: list[str], is_leader_jobs: list[str], now_ms: int
-) -> str:
+def _describe_switch(switch: JobDisableRecord, exempt: list[str], crontabs: CrontabJobs, now_ms: int) -> str:
     exceptions = [list_names(exempt)] if exempt else []
-    if is_leader_jobs:
+    if is_leader_jobs := crontabs.is_leader_jobs():
         exceptions.append(f"the is-leader lines ({list_names(is_leader_jobs)})")
     jobs = f"all jobs except {' and '.join(exceptions)}" if exceptions else "all jobs"
     period = "until `leader job enable --all`"

@@ -105,7 +105,7 @@ class PromiseChecker:
     def inspect_displays(self) -> None:
         """Compare what each responsive agent shows with what is really going on."""
         self.faults.observe()
-        stopped = [job for job in JOBS if job != IS_LEADER_JOB and self._is_stopped(job)]
+        stopped = [job for job in JOBS if self._is_stopped(job)]
         self._displays.inspect(stopped, self._is_alert_overdue)
 
     def _is_alert_overdue(self) -> bool:

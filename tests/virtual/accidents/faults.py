@@ -4,7 +4,7 @@ from enum import Enum
 from itertools import pairwise
 from math import inf
 
-from tests.virtual.accidents.workload import FAILING_HEALTH_CHECK, IS_LEADER_JOB
+from tests.virtual.accidents.workload import FAILING_HEALTH_CHECK
 from tests.virtual.harness.cron import parse_crontab
 
 
@@ -95,4 +95,4 @@ def _is_crontab_intact(machine) -> bool:
     entries = machine.cron.entries("jobs")
     if not entries or entries != parse_crontab((machine.root / "etc/cron.d/jobs").read_text()):
         return False
-    return all(IS_LEADER_JOB in it.command or "leader-once" in it.variables["SHELL"] for it in entries)
+    return all("is-leader" in it.command or "leader-once" in it.variables["SHELL"] for it in entries)

@@ -41,6 +41,27 @@ TIMINGS = {"long": Timing("01:58:30", "02:10:55"), "short": Timing("01:59:58", "
 """The long one outlasts every documented delay. The short one strikes just before the jobs are due."""
 
 
+class OngoingAccidents:
+    """Accidents that have struck. Each later step is recorded in the log of faults."""
+
+    def __init__(self, cluster, strikes: Mapping[str, Target]) -> None:
+        self._cluster = cluster
+        plays = [ACCIDENTS[name].play(cluster, target.machines(cluster)) for name, target in strikes.items()]
+        self._next_steps = {play: next(play) for play in plays}
+
+    def continue_due_steps(self, faults: FaultLog) -> None:
+        for play, time in self._next_steps.items():
+            if time and self._cluster.time > time:
+                self._next_steps[play] = next(play)
+                faults.observe()
+
+    def repair(self, faults: FaultLog) -> None:
+        for play in reversed(self._next_steps):
+            for _ in play:
+                faults.observe()
+            faults.observe()
+
+
 def play_accidents(
     cluster, strikes: Mapping[str, Target], timing: Timing, services: tuple[str, ...] = ()
 ) -> list[Violation]:
@@ -49,26 +70,19 @@ def play_accidents(
     _start_services(cluster, services)
     cluster.wait_until(timing.strike)
     checker.inspect_displays()
-    plays = [ACCIDENTS[name].play(cluster, target.machines(cluster)) for name, target in strikes.items()]
-    next_steps = {play: next(play) for play in plays}
+    accidents = OngoingAccidents(cluster, strikes)
     checker.inspect_displays()
     cluster.job(CANARY).exit_code = 1
-    while _next_inspection_ns(cluster) < cluster.wall_ns_at(timing.repair):
-        _wait_for_inspection(cluster)
+    while next_inspection_ns(cluster) < cluster.wall_ns_at(timing.repair):
+        wait_for_inspection(cluster)
         checker.inspect_displays()
         if cluster.time > "02:01":
             cluster.job(CANARY).exit_code = 0
-        for play, time in next_steps.items():
-            if time and cluster.time > time:
-                next_steps[play] = next(play)
-                checker.faults.observe()
+        accidents.continue_due_steps(checker.faults)
     cluster.wait_until(timing.repair)
-    for play in reversed(plays):
-        for _ in play:
-            checker.faults.observe()
-        checker.faults.observe()
+    accidents.repair(checker.faults)
     for minute in range(MAX_AFTERMATH_MINUTES + 1):
-        _wait_for_inspection(cluster)
+        wait_for_inspection(cluster)
         checker.faults.observe()
         if minute >= MIN_AFTERMATH_MINUTES and not any(checker.outstanding()):
             break
@@ -85,7 +99,7 @@ def _wait_for_batched_news(cluster, checker: PromiseChecker) -> None:
     )
     until_ms = max((sent.at_ms + BATCH_INTERVAL_MS for sent in cluster.alerts.received), default=0)
     while has_late_run and any(checker.outstanding()) and cluster.wall_ms() < until_ms:
-        _wait_for_inspection(cluster)
+        wait_for_inspection(cluster)
 
 
 def end_lasting_warnings(cluster, jobs_with_lost_runs: list[str], faults: FaultLog) -> None:
@@ -181,10 +195,12 @@ def _start(cluster) -> PromiseChecker:
     return PromiseChecker(cluster)
 
 
-def _next_inspection_ns(cluster) -> int:
+def next_inspection_ns(cluster) -> int:
+    """Return when the displays are next inspected, which is once a minute."""
     now_s = cluster.wall_ns() // 10**9
     return (now_s + (INSPECTION_SECOND - now_s - 1) % 60 + 1) * 10**9
 
 
-def _wait_for_inspection(cluster) -> None:
-    cluster.wait(seconds=(_next_inspection_ns(cluster) - cluster.wall_ns()) / 1e9 + 0.001)
+def wait_for_inspection(cluster) -> None:
+    """Wait until just after the next inspection's time."""
+    cluster.wait(seconds=(next_inspection_ns(cluster) - cluster.wall_ns()) / 1e9 + 0.001)

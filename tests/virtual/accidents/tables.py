@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from tests.virtual.accidents.workload import CRONTAB, FAILING_HEALTH_CHECK, GUARD
+from tests.virtual.accidents.workload import FAILING_HEALTH_CHECK, GUARD
 
 SPACING_S = 7
 """The time between two machines' turns in routine work."""
@@ -59,12 +59,17 @@ def routine(work):
     return ROUTINES.setdefault(work.__name__, work)
 
 
+def _crontab(cluster) -> str:
+    """Return the crontab that the machines had before the accident."""
+    return cluster.crontabs["jobs"]
+
+
 def _temporary_crontab(machines, text: str, **options) -> Iterator[None]:
     for machine in machines:
         machine.write_crontab(text, **options)
     yield
     for machine in machines:
-        machine.write_crontab(CRONTAB)
+        machine.write_crontab(_crontab(machine.cluster))
 
 
 def _each(items, strike, repair) -> Iterator[None]:
@@ -79,22 +84,22 @@ def _each(items, strike, repair) -> Iterator[None]:
 
 
 @accident(Target.ALL, "short", max_notifications=5)
-def crontab_typo(_cluster, machines):
+def crontab_typo(cluster, machines):
     """A new line has four time fields, so cron ignores the whole file."""
-    return _temporary_crontab(machines, f"{CRONTAB}*/10 * * * root rotate\n")
+    return _temporary_crontab(machines, f"{_crontab(cluster)}*/10 * * * root rotate\n")
 
 
 @accident(Target.LEADER, max_notifications=6)
-def crontab_mode(_cluster, machines):
+def crontab_mode(cluster, machines):
     """Cron ignores a file that everybody may write."""
-    return _temporary_crontab(machines, CRONTAB, mode=0o666)
+    return _temporary_crontab(machines, _crontab(cluster), mode=0o666)
 
 
 @accident(Target.FOLLOWER, max_notifications=6)
-def reboot_with_crontab_fault(_cluster, machines):
+def reboot_with_crontab_fault(cluster, machines):
     """Somebody answers the alert with a reboot, which takes three minutes and repairs nothing."""
     for machine in machines:
-        machine.write_crontab(CRONTAB, mode=0o666)
+        machine.write_crontab(_crontab(cluster), mode=0o666)
     yield "02:05"
     for machine in machines:
         machine.shut_down()
@@ -103,26 +108,28 @@ def reboot_with_crontab_fault(_cluster, machines):
         machine.boot()
     yield
     for machine in machines:
-        machine.write_crontab(CRONTAB)
+        machine.write_crontab(_crontab(cluster))
 
 
 @accident(Target.ALL, max_notifications=0)
-def dated_crontab_copy(_cluster, machines):
+def dated_crontab_copy(cluster, machines):
     """Cron ignores the copy because of the dot in its name, and runs the jobs from the live file."""
     name = "jobs.2026-01-14"
-    return _each(machines, lambda it: it.write_crontab(CRONTAB, name), lambda it: it.remove_crontab(name))
+    return _each(
+        machines, lambda it: it.write_crontab(_crontab(cluster), name), lambda it: it.remove_crontab(name)
+    )
 
 
 @accident(Target.ALL, "short", max_notifications=2)
-def second_shell(_cluster, machines):
+def second_shell(cluster, machines):
     """A pasted `SHELL=` removes the guard from the lines below it."""
-    return _temporary_crontab(machines, CRONTAB.replace(GUARD, f"{GUARD}SHELL=/bin/bash\n"))
+    return _temporary_crontab(machines, _crontab(cluster).replace(GUARD, f"{GUARD}SHELL=/bin/bash\n"))
 
 
 @accident(Target.LEADER, max_notifications=2)
-def deleted_crontab(_cluster, machines):
+def deleted_crontab(cluster, machines):
     """A clean-up removes the file."""
-    return _each(machines, lambda it: it.remove_crontab(), lambda it: it.write_crontab(CRONTAB))
+    return _each(machines, lambda it: it.remove_crontab(), lambda it: it.write_crontab(_crontab(cluster)))
 
 
 @accident(Target.ALL, max_notifications=7)
@@ -141,7 +148,9 @@ def hung_cron(_cluster, machines):
 def stale_cron(cluster, machines):
     """A deploy moves the daily jobs by a minute. These machines' cron overlooks it, and runs them early."""
     for machine in cluster.machines:
-        machine.write_crontab(CRONTAB.replace("0 2 * * *", "1 2 * * *"), keep_mtime=machine in machines)
+        machine.write_crontab(
+            _crontab(cluster).replace("0 2 * * *", "1 2 * * *"), keep_mtime=machine in machines
+        )
     yield
     for machine in machines:
         machine.cron.restart()
@@ -307,7 +316,9 @@ def rolling_reboot(cluster):
 def crontab_rollout(cluster):
     """A job gets a new argument, and another one is added."""
     for machine in _in_turn(cluster):
-        machine.write_crontab(CRONTAB.replace("=sync sync", "=sync sync -v") + "* * * * * root rotate\n")
+        machine.write_crontab(
+            _crontab(cluster).replace("=sync sync", "=sync sync -v") + "* * * * * root rotate\n"
+        )
 
 
 @routine
