@@ -46,6 +46,7 @@ from leader.missed_runs.records import (
 from leader.missed_runs.reports import publish_missed_run
 from leader.missed_runs.schedule_check import ScheduleChecker
 from leader.missed_runs.service import PossiblyMissedRunRecorder
+from leader.missed_runs.unchecked_runs import UncheckedRunDetector
 from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
@@ -295,6 +296,7 @@ class FeatureWiring:
         checker = ScheduleChecker(
             self._schedule_checks, self._line_histories, agent.job_service.history, on_missed
         )
+        detector = UncheckedRunDetector(checker, self._is_leader_checkpoints, self._is_leader_line_dates)
         alerts = AlertService(
             self._config,
             agent.environment,
@@ -303,6 +305,7 @@ class FeatureWiring:
             cluster=agent.cluster,
             update_removed_jobs=agent.job_service.removed_jobs.update,
             schedule_check=checker,
+            has_unchecked_runs=detector.has_unchecked_runs,
         )
 
         async def run_when_loaded() -> None:

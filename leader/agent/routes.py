@@ -62,7 +62,7 @@ from leader.problems.model import Problem, ProblemReport
 from leader.problems.problem_rules import report_from_status_in_steps
 from leader.problems.safeguard_rules import without_evidence
 from leader.problems.safeguards import SafeguardReport
-from leader.problems.verdict import Verdict
+from leader.problems.verdict import UNCHECKED_RUNS_NOTE, Verdict
 from leader.records.store import LOADING_MESSAGE
 from leader.run_log.routes import RunLogRoutes
 from leader.server.peers import PeerCredentials
@@ -276,6 +276,11 @@ def _problems(agent: Agent, of_jobs: Sequence[Problem] | None) -> ProblemReport 
     )
 
 
+def _has_unchecked_runs(agent: Agent) -> Steps[bool]:
+    """Return whether runs may have been missed unreported. While the alerts are down, a problem says that."""
+    return agent.features.alerts.call_in_steps(lambda alerts: alerts.has_unchecked_runs(), default=False)
+
+
 def _history(agent: Agent) -> LeadershipHistoryView:
     empty = LeadershipHistoryView((), ())
     return agent.features.leadership_history.call(lambda parts: history_view(parts.history), empty)
@@ -285,6 +290,9 @@ def _verdict(agent: Agent) -> Steps[Verdict]:
     """Return the verdict that all screens show. The status is read in the last step (rule R6)."""
     # This comes first, because the problems of the first jobs may be evaluated while it is still true.
     is_pending = agent.status.is_starting()
+    is_scanned = agent.features.known_inventories() is not None
+    # This too comes before the problems. A miss that is recorded in between is then in both, not in neither.
+    has_unchecked_runs = is_pending or not is_scanned or (yield from _has_unchecked_runs(agent))
     jobs = agent.job_service
     inactive = yield from describe_inactive_jobs(jobs.history, jobs.removed_jobs, clock.wall_ms())
     report = _problems(agent, (yield from _job_problems(agent)))
@@ -295,8 +303,10 @@ def _verdict(agent: Agent) -> Steps[Verdict]:
             agent.status.view(), runs, incidents, clock.wall_ms(), features.failed()
         )
     mute = describe_mutes(agent.mutes.active(report.now_ms), report.now_ms)
-    reminders = printable("; ".join(filter(None, (mute, *inactive))))
-    return Verdict(agent.status.view(), report, is_pending, reminders, agent.controller.describe_drain())
+    unchecked = UNCHECKED_RUNS_NOTE if has_unchecked_runs else ""
+    reminders = printable("; ".join(filter(None, (unchecked, mute, *inactive))))
+    drain = agent.controller.describe_drain()
+    return Verdict(agent.status.view(), report, is_pending, reminders, drain, is_scanned)
 
 
 def _safeguards(agent: Agent, report: SafeguardReport) -> SafeguardReport:

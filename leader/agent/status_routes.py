@@ -120,7 +120,7 @@ def register_verdict_route(
         status = read_status() if verdict.report.problems else verdict.view
         # Older clients show the reminders too, under the name that they know.
         notes = {"is_pending": verdict.is_pending, "mute": verdict.reminders, "drain": verdict.drain}
-        rest = json_line({**notes, "status": status})
+        rest = json_line({**notes, "is_scanned": verdict.is_scanned, "status": status})
         return HttpResponse(200, report.removesuffix(b"}") + b", " + rest.removeprefix(b"{"))
 
     async def refresh_and_encode(request: HttpRequest) -> HttpResponse:

@@ -66,11 +66,13 @@ class AlertService:
         cluster: ClusterView,
         update_removed_jobs: Callable[[ClusterState], Steps[None]],
         schedule_check: ScheduleCheck,
+        has_unchecked_runs: Callable[[ClusterState], Steps[bool]],
     ) -> None:
         self._node, self._cluster_name = config.node.name, config.cluster
         self._cluster = cluster
         self._update_removed_jobs = update_removed_jobs
         self._schedule_check = schedule_check
+        self._has_unchecked_runs = has_unchecked_runs
         self._started_uptime_ms = _uptime_ms()
         self._scan_histories = scan_histories
         self._commands = config.jobs.on_trouble
@@ -102,6 +104,10 @@ class AlertService:
     def uncertain_jobs(self) -> dict[JobKey, int]:
         """Return when each `is-leader` job was last reported as possibly not run, if that was recently."""
         return latest_reports_ms(self._alerts.values(), clock.wall_ms())
+
+    def has_unchecked_runs(self) -> Steps[bool]:
+        """Return whether runs may have been missed that `problems` does not list yet. This uses no I/O."""
+        return self._has_unchecked_runs(self.state())
 
     async def send_test(self) -> list[str]:
         """Send a test alert through each alert command; return their errors, with "" for a success.

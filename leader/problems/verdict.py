@@ -13,6 +13,7 @@ from leader.problems.kinds import CRITICAL, DOCTOR, ProblemKind
 from leader.problems.model import Problem, ProblemReport, list_names
 
 PENDING_MESSAGE = "no verdict yet: the agent has just started or reloaded"
+UNCHECKED_RUNS_NOTE = "it is not known yet whether runs were missed"
 
 
 class NagiosCheckSeverity(IntEnum):
@@ -30,8 +31,10 @@ class Verdict:
 
     Attributes:
         is_pending: Whether the agent has just started, so that it may still miss problems or invent them.
-        reminders: A line about muted alerts and inactive jobs, or "". It does not affect the severity.
+        reminders: A line about unchecked runs, muted alerts and inactive jobs, or "". It does not affect
+            the severity.
         drain: The same about a drain of this node.
+        is_scanned: Whether the agent has read its crontabs. Until then, the list of jobs is incomplete.
     """
 
     view: ClusterStatusView
@@ -39,6 +42,7 @@ class Verdict:
     is_pending: bool = False
     reminders: str = ""
     drain: str = ""
+    is_scanned: bool = True
 
     @property
     def problems(self) -> list[Problem]:

@@ -81,7 +81,10 @@ def read_verdict(document: Mapping[str, Any]) -> Verdict:
     view = read_agent(document.get("status", {}))
     reminders, drain = (printable(str(document.get(key, ""))) for key in ("mute", "drain"))
     report = _decode_response(ProblemReport, document, "the problems")
-    return Verdict(view, report, bool(document.get("is_pending")), reminders, drain)
+    is_pending = bool(document.get("is_pending"))
+    # An agent of 0.8 lacks this field, but its verdict is pending during the first scan.
+    is_scanned = bool(document.get("is_scanned", not is_pending))
+    return Verdict(view, report, is_pending, reminders, drain, is_scanned)
 
 
 def read_history(document: Mapping[str, Any]) -> LeadershipHistoryView:

@@ -130,6 +130,7 @@ def test_commands_work_on_an_agent_whose_features_failed_to_start(faults, cluste
         assert cluster.job("greeting").nodes == [node.name]
         node.output_of("leader job disable greeting")
         assert "features are down" in node.output_of("leader status")
+        assert "the jobs cannot be listed" in node.output_of("leader status")
         assert node.request("/")[0] == 200
         node.output_of("leader step-down --force")
         node.stop_agent()
