@@ -149,6 +149,7 @@ DEBIAN13 = [
     "packaging/test_container_guide.py",
     "packaging/test_cron_dialects.py",
     "packaging/test_debian13.py",
+    "packaging/test_drain_under_cron.py::*debian13*",
     "packaging/test_late_run_conditions.py",
 ]
 """These need the root directories that `.ci/debian13` and `.ci/podman` create."""

@@ -45,7 +45,7 @@ from leader.missed_runs.service import PossiblyMissedRunRecorder
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.handover import HandoverBlackoutWindow
-from leader.model.inventory import CrontabInventory
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.job_status import LateRunForecast
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import JobKey
@@ -58,6 +58,9 @@ from leader.run_log.output_table import OutputKey
 from leader.run_log.service import RunLogService
 from leader.server.peers import PeerCredentials
 from leader.service_failover.monitor import ServiceFailoverMonitor
+
+DRAIN_SCAN_TIMEOUT_S = 3.0
+"""How long a drain waits for a new agent's first scan. It is within the margin of the client's timeout."""
 
 
 @immutable
@@ -265,6 +268,16 @@ class AgentFeatures:
     def must_wait(self, election: str) -> bool:
         """Return whether a hand-over must wait because a cron job is due."""
         return self.cron_failover.call(lambda cron: cron.blackouts.must_wait(election), default=False)
+
+    async def all_is_leader_lines(self) -> list[GuardedCrontabLine]:
+        """Return this node's `is-leader` lines, whether or not their users are permitted.
+
+        The line of a user who is not permitted must not delay a hand-over, but a reboot would kill its job.
+        """
+        await self.inventory.call_async(lambda parts: parts.local.wait_first_scan(DRAIN_SCAN_TIMEOUT_S), None)
+        inventory = self.inventory.call(lambda parts: parts.local.current.inventory, None)
+        lines = inventory.lines if inventory else ()
+        return [line for line in lines if line.guard == CronGuardCommand.IS_LEADER]
 
     def external_jobs(self, election: str) -> Mapping[str, tuple[str, ...]]:
         """Return the other callers of each recurring job that is in none of this node's crontabs."""

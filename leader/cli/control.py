@@ -1,7 +1,10 @@
 """Commands that wait for or control the agent, and options shared by all client commands."""
 
+import contextlib
 import os
 import sys
+import threading
+from collections.abc import Callable, Iterator
 from time import sleep
 from typing import Annotated
 
@@ -9,14 +12,15 @@ import typer
 
 from leader.api.claims import validate_name
 from leader.api.client import Client
-from leader.api.job_control import drain_and_pause, end_mute, fetch_job_status, set_mute
-from leader.api.operations import MARGIN_S, LeadershipWaitState
+from leader.api.job_control import DrainResult, drain_and_pause, end_mute, fetch_job_status, set_mute
+from leader.api.operations import MARGIN_S, POLL_S, LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
-from leader.base.durations import MAX_PAUSE_MS, SECOND_MS, format_duration
+from leader.base.clock import now_ns
+from leader.base.durations import MAX_PAUSE_MS, SECOND_MS, SECOND_NS, format_duration
 from leader.base.sanitize import printable
-from leader.errors import AgentUnreachable, Refused, UsageError
+from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.jobs.options import parse_duration_option
 from leader.model.inventory import CronGuardCommand
 from leader.model.mutes import MAX_MUTE_MS, describe_mutes
@@ -27,6 +31,9 @@ QUERY_TIMEOUT = "1s"
 DRAIN_TIMEOUT = "5m"
 SUCCESSOR_TIMEOUT_S = 1.0
 SAFEGUARD_TIMEOUT_S = 1.0
+DUE_LINE_TIMEOUT_S = 35.0
+"""Longer than any wait for a due line. It ends the wait if the clock is set back."""
+DRAIN_POLL_S = 1.0
 
 SocketOption = Annotated[str, typer.Option("--socket", help="The agent's socket.", metavar="PATH")]
 TimeoutOption = Annotated[str, typer.Option("--timeout", help="How long to wait for the agent.", metavar="D")]
@@ -117,8 +124,45 @@ def print_due_line(agent: Client, election: str) -> None:
 
     This concerns crontab lines that check the leadership with `leader is-leader`.
     """
-    if location := fetch_document(agent, election_path(election, "/work")).get("due_line"):
-        print(f"waiting a few seconds, because {printable(location)} is due now", file=sys.stderr)
+    if location := _fetch_due_line(agent, election):
+        _print_wait_for_line(location)
+
+
+def _fetch_due_line(agent: Client, election: str) -> str:
+    return str(fetch_document(agent, election_path(election, "/work")).get("due_line", ""))
+
+
+def _print_wait_for_line(location: str) -> None:
+    print(f"waiting a few seconds, because {printable(location)} is due now", file=sys.stderr)
+
+
+def _fetch_elections(agent: Client) -> list[str]:
+    return [entry["election"] for entry in fetch_document(agent, "/v1/status")["elections"]]
+
+
+def wait_for_due_lines(
+    agent: Client, timeout_s: float = DUE_LINE_TIMEOUT_S, on_wait: Callable[[str], None] | None = None
+) -> None:
+    """Wait until no `is-leader` line is due in an election that this node leads, or the timeout expires.
+
+    `on_wait` is called once, with the line's location. The pause must follow at once.
+
+    Unlike a step-down, a pause cannot wait in the agent. Released commands and the library give `/v1/pause`
+    only a few seconds, so they would time out and leave the node unpaused.
+
+    Raises:
+        AgentUnreachable: the agent did not respond in time.
+    """
+    deadline_ns = now_ns() + int(timeout_s * SECOND_NS)
+    elections = _fetch_elections(agent)
+    while now_ns() < deadline_ns:
+        location = next(filter(None, (_fetch_due_line(agent, election) for election in elections)), "")
+        if not location:
+            return
+        if on_wait:
+            on_wait(location)
+            on_wait = None
+        sleep(POLL_S)
 
 
 def print_new_leader(agent: Client, election: str, before: str) -> None:
@@ -139,18 +183,20 @@ def pause(
     for_: str | None = typer.Option(None, "--for", help="End the pause after this time.", metavar="D"),
     reason: str = typer.Option("", "--reason", help="The reason, which `leader status` shows.", metavar="R"),
     drain: bool = typer.Option(False, "--drain", help="Also wait until no job or service runs here."),
+    force: bool = typer.Option(False, "--force", help="Even if a cron job is due."),
     socket: SocketOption = "",
     timeout: str | None = typer.Option(
         None,
         "--timeout",
-        help="How long to wait in total; by default 10s, or with --drain 5m before and 5m after the pause.",
+        help="How long to wait; by default 10s per reply, or with --drain 5m before and 5m after the pause.",
         metavar="D",
     ),
 ) -> None:
     """Hand over all leadership, and keep this node from leading until `leader resume`.
 
-    Use --drain before you reboot this node, whether or not it leads. It waits for the running jobs, lets the
-    services stop at their own pace, and hands over when no cron job is due.
+    If a cron job that uses `leader is-leader` is due, the handover waits until 10 s after that, or until
+    --timeout. Use --drain before you reboot this node, whether or not it leads. It also waits for the running
+    jobs, and lets the services stop at their own pace.
     """
     from leader.cli.problems import fetch_safeguards_lost_by_pause  # noqa: PLC0415 - only needed here
 
@@ -163,27 +209,65 @@ def pause(
     lost = fetch_safeguards_lost_by_pause(Client(socket or None, min(agent.timeout, SAFEGUARD_TIMEOUT_S)))
     if drain:
         # A run that starts just before the pause needs as long as one that the drain has waited for.
-        warning = _drain_and_pause(agent, reason, for_ms, restarts_timeout=timeout is None)
+        result = _drain_and_pause(agent, reason, for_ms, restarts_timeout=timeout is None, force=force)
+        exception = "" if result.is_idle else ", except perhaps from an `is-leader` line"
+        warning, drained = result.warning, f"; no job or service runs here{exception}"
     else:
-        warning = agent.pause(reason, for_ms, timeout=agent.timeout)["warning"]
+        if not force:
+            wait_s = DUE_LINE_TIMEOUT_S if timeout is None else min(DUE_LINE_TIMEOUT_S, agent.timeout)
+            wait_for_due_lines(agent, wait_s, _print_wait_for_line)
+        warning, drained = agent.pause(reason, for_ms, timeout=agent.timeout)["warning"], ""
     for safeguard in lost:  # printed only now, because a refused pause switches nothing off
         print(f"leader: warning: with this pause, {safeguard.describe()}", file=sys.stderr)
     left = "until `leader resume`" if for_ms is None else f"for {for_}"
-    drained = "; no job or service runs here" if drain else ""
     print(f"this node is paused {left}, even across restarts{drained}")
     if warning:
         _warn(warning)
 
 
-def _drain_and_pause(agent: Client, reason: str, for_ms: int | None, *, restarts_timeout: bool) -> str:
-    """Say what the drain waits for, run it, and return the agent's warning."""
+def _drain_and_pause(
+    agent: Client, reason: str, for_ms: int | None, *, restarts_timeout: bool, force: bool
+) -> DrainResult:
+    """Say what the drain waits for, and run it."""
     quick = Client(agent.socket_path, MARGIN_S)
-    for entry in fetch_document(quick, "/v1/status")["elections"]:
-        print_running_jobs(quick, entry["election"])
-        print_due_line(quick, entry["election"])
+    elections = _fetch_elections(quick)
+    for election in elections:
+        print_running_jobs(quick, election)
+        if not force:
+            print_due_line(quick, election)
     waiting = Client(agent.socket_path, agent.timeout * (2 if restarts_timeout else 1) + MARGIN_S)
     timeout_ms = round(agent.timeout * SECOND_MS)
-    return drain_and_pause(waiting, reason, for_ms, timeout_ms, restarts_timeout=restarts_timeout).warning
+    with _printing_is_leader_jobs(quick, elections[0]):
+        return drain_and_pause(
+            waiting, reason, for_ms, timeout_ms, restarts_timeout=restarts_timeout, force=force
+        )
+
+
+@contextlib.contextmanager
+def _printing_is_leader_jobs(agent: Client, election: str) -> Iterator[None]:
+    """Print the jobs of `is-leader` lines when the drain begins to wait for them.
+
+    The agent looks for them only after the pause, so a thread asks while the drain's request is pending.
+    The answer is the same for every election.
+    """
+    has_ended = threading.Event()
+
+    def poll() -> None:
+        jobs = None
+        with contextlib.suppress(LeaderError):  # the drain's own request reports that
+            while not (jobs or has_ended.is_set()):
+                sleep(DRAIN_POLL_S)
+                jobs = fetch_document(agent, election_path(election, "/work")).get("is_leader_jobs")
+        if jobs and not has_ended.is_set():
+            print(
+                f"waiting for {jobs} to end; this node is paused, and Ctrl-C kills nothing", file=sys.stderr
+            )
+
+    threading.Thread(target=poll, daemon=True).start()
+    try:
+        yield
+    finally:
+        has_ended.set()
 
 
 def resume(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT) -> None:

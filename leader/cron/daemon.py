@@ -1,4 +1,4 @@
-"""Find and watch this machine's cron daemon.
+"""Find and watch this machine's cron daemon, and list its running jobs.
 
 Only processes of root or this user in this PID namespace count: anyone can name a process `cron`, and a host
 also sees the daemons of its containers.
@@ -8,11 +8,13 @@ import contextlib
 import os
 import re
 from collections.abc import Collection, Iterator
+from typing import NamedTuple
 
 import psutil
 
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
+from leader.base.immutable import immutable
 from leader.cron.ownership import CRON_SPOOLS
 from leader.model.node_cron import CronDaemonObservation
 
@@ -23,6 +25,21 @@ SPOOL_OPTION = re.compile(r"\0-[bfS]*c\0?([^\0-][^\0]*)")
 MAX_PROC_BYTES = 65_536
 TICK_NS = SECOND_NS // os.sysconf("SC_CLK_TCK")
 """The unit of process start times, which count from the boot. Source: proc(5)."""
+
+
+@immutable
+class CronJobProcess:
+    """The process that cron has started for a line: the line's shell, or the program that has replaced it."""
+
+    pid: int
+    name: str
+    user: str
+    command: tuple[str, ...]
+    """It may contain secrets."""
+    started_ns: int
+    """On the clock of `clock.now_ns`. Together with `pid`, it identifies the process."""
+    child: tuple[int, str] | None = None
+    """The pid and name of its oldest child."""
 
 
 class CronDaemonMonitor:
@@ -43,7 +60,7 @@ class CronDaemonMonitor:
             self._start_time = process_start_time(pid)
         if not self._start_time:
             self.daemon = None
-            return False if _read_proc(1, "comm") else None
+            return None if _is_proc_hidden() else False
         age_ms = max(0, clock.now_ns() - int(self._start_time) * TICK_NS) // MILLISECOND_NS
         now_ms = clock.wall_ms()
         self.daemon = CronDaemonObservation(pid, now_ms - age_ms, now_ms, int(self._start_time))
@@ -72,6 +89,44 @@ def cron_time_zone() -> str | None:
         with contextlib.suppress(psutil.Error, OSError):
             return str(process.environ().get("TZ", ""))
     return None
+
+
+def running_cron_jobs(except_pid: int = 0) -> list[CronJobProcess] | None:
+    """Return cron's running jobs, or None if /proc hides other users' processes.
+
+    The job that contains the process `except_pid` is left out.
+
+    BusyBox starts a job from the daemon itself. The other crons first fork a copy named CRON or CROND, which
+    outlives a restart of the daemon. Each job gets its own process group. That tells it from cron's other
+    children: those copies, and the sendmail that receives the job's output.
+    """
+    if _is_proc_hidden():
+        return None
+    crons = {
+        process.pid
+        for process, command in _processes({*CRON_NAMES, "busybox"})
+        if any(word.rpartition("/")[2].lower() in CRON_NAMES for word in command[:2])
+    }
+    stats = {pid: stat for pid in (psutil.pids() if crons else ()) if (stat := _read_stat(pid))}
+    newest_first = sorted(stats.items(), key=lambda item: (int(item[1].start_time), item[0]), reverse=True)
+    oldest_children = {stat.parent: (pid, stat.name) for pid, stat in newest_first}
+    ancestor = except_pid
+    while own := stats.pop(ancestor, None):
+        ancestor = own.parent
+    jobs = []
+    for pid, stat in stats.items():
+        if stat.parent in crons and stat.group == pid:
+            with contextlib.suppress(psutil.Error, OSError):
+                process, started_ns = psutil.Process(pid), int(stat.start_time) * TICK_NS
+                user, command = process.username(), tuple(process.cmdline())
+                jobs.append(
+                    CronJobProcess(pid, stat.name, user, command, started_ns, oldest_children.get(pid))
+                )
+    return jobs
+
+
+def _is_proc_hidden() -> bool:
+    return not _read_proc(1, "comm")
 
 
 def _cron_daemons() -> Iterator[tuple[psutil.Process, list[str]]]:
@@ -118,8 +173,25 @@ def _namespace_depth(pid: int | str) -> int:
 
 def process_start_time(pid: int) -> bytes:
     """Return a process's start time from /proc, for detecting PID reuse; "" if the process has ended."""
-    fields = _read_proc(pid, "stat").rpartition(b")")[2].split()
-    return fields[19] if fields and fields[0] not in b"ZX" else b""
+    stat = _read_stat(pid)
+    return stat.start_time if stat else b""
+
+
+class _ProcessStat(NamedTuple):
+    name: str
+    parent: int
+    group: int
+    start_time: bytes
+
+
+def _read_stat(pid: int) -> _ProcessStat | None:
+    """Parse /proc/PID/stat; return None if the process has ended. Source: proc(5)."""
+    head, _, tail = _read_proc(pid, "stat").rpartition(b")")
+    fields = tail.split()
+    if not fields or fields[0] in b"ZX":
+        return None
+    name = head.partition(b"(")[2].decode(errors="replace")
+    return _ProcessStat(name, int(fields[1]), int(fields[2]), fields[19])
 
 
 def _read_proc(pid: int | str, name: str) -> bytes:

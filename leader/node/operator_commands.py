@@ -29,8 +29,10 @@ from leader.election.shutdown import ShutdownSignal
 from leader.errors import Refused
 from leader.membership.registry import NodeRegistry
 from leader.model.handover import HandoverBlackoutWindow
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.services import ServiceReport
 from leader.node.candidate_recorder import CandidateRecorder
+from leader.node.is_leader_jobs import describe_jobs, find_is_leader_jobs
 from leader.node.pause import NodePause, PauseBeforeExit, PauseStore
 from leader.node.running_work import RunningJobsSummary, running_work
 from leader.node.step_down import PendingStepDown, StepDownRequest
@@ -68,6 +70,8 @@ class NodePauseResult:
 
     pause: NodePauseView
     warning: str
+    is_idle: bool = False
+    """Whether a drain has left no job running, not even that of an `is-leader` line."""
 
 
 class HandoverChecks(Protocol):
@@ -78,6 +82,9 @@ class HandoverChecks(Protocol):
 
     def must_wait(self, election: str) -> bool:
         """Return whether a hand-over must wait because a cron job is due."""
+
+    async def all_is_leader_lines(self) -> Sequence[GuardedCrontabLine]:
+        """Return this node's `is-leader` lines, whether or not their users are permitted."""
 
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
         """Return a warning if the new leader cannot start the cron jobs or the services; otherwise ""."""
@@ -279,8 +286,14 @@ class OperatorCommandHandler:
         """Say what the oldest drain of this node waits for; return "" if there is none."""
         if not self._draining:
             return ""
-        work = " and ".join(map(str, self._draining[0].remaining_work()))
+        work = " and ".join(map(str, self._draining[0].remaining_work())) or self.awaited_is_leader_jobs()
         return f"this node is draining, and {f'waits for {work} to end' if work else 'is about to finish'}"
+
+    def awaited_is_leader_jobs(self) -> str:
+        """List the jobs of `is-leader` lines that a drain is waiting for; return "" if there are none."""
+        return next(
+            (describe_jobs(each.is_leader_jobs) for each in self._draining if each.is_leader_jobs), ""
+        )
 
     @contextlib.contextmanager
     def _shown_in_status(self, pending: PendingStepDown) -> Iterator[None]:
@@ -324,10 +337,15 @@ class OperatorCommandHandler:
             with pending.services_stopped():
                 result = await self.pause(reason, for_ms, peer)
             await pending.wait_until_idle(restarts_timeout=restarts_timeout)
+            # `is-leader` says no by now, so every job that has got a yes is among cron's processes.
+            lines = await self._checks.all_is_leader_lines()
+            search = await run_in_thread(lambda: find_is_leader_jobs(lines, peer.pid))
+            await pending.wait_for_is_leader_jobs(search.jobs)
         warnings = [
             await self._successor_warning(election, node) for election, node in chosen.items() if node
         ]
-        return replace(result, warning="; ".join(filter(None, (result.warning, *warnings))))
+        warning = "; ".join(filter(None, (search.warning, result.warning, *warnings)))
+        return NodePauseResult(result.pause, warning, is_idle=not search.warning)
 
     async def pause_before_exit(
         self, requests: Sequence[StepDownRequest], reason: str, peer: PeerCredentials

@@ -95,10 +95,11 @@ class OperatorRoutes:
         timeout_ms = body.number("timeout_ms", MAX_DURATION_MS)
         restarts_timeout = body.flag("restart_timeout")
         before_exit = body.flag("before_exit")
+        force = body.flag("force")
         sender = body.name("within_election", "") if body.has("within_election") else ""
         requests = []
         for election in self._elections:
-            request = StepDownRequest(election, None, drains=True, is_forced=False, timeout_ms=timeout_ms)
+            request = StepDownRequest(election, None, drains=True, is_forced=force, timeout_ms=timeout_ms)
             requests.append(_with_sender(request, body) if election == sender else request)
 
         async def action() -> object:
@@ -107,7 +108,7 @@ class OperatorRoutes:
             result = await self._commands.drain_and_pause(
                 requests, reason, for_ms, peer, restarts_timeout=restarts_timeout
             )
-            return _describe_pause(result)
+            return {**_describe_pause(result), "is_idle": result.is_idle}
 
         return _defer_action(action)
 
@@ -134,8 +135,9 @@ class OperatorRoutes:
         if election not in self._elections:
             return no_such_election(self._elections, election)
         running = self._commands.work(election)
-        due = {"due_line": running.due_line} if running.due_line else {}
-        return json_response(200, {"election": election, "running": str(running) if running else "", **due})
+        document = {"election": election, "running": str(running) if running else ""}
+        optional = {"due_line": running.due_line, "is_leader_jobs": self._commands.awaited_is_leader_jobs()}
+        return json_response(200, document | {name: text for name, text in optional.items() if text})
 
 
 def _with_sender(request: StepDownRequest, body: JsonRequestBody) -> StepDownRequest:
@@ -155,7 +157,7 @@ def _read_pause(body: JsonRequestBody) -> tuple[str, int | None]:
     return reason, for_ms
 
 
-def _describe_pause(result: NodePauseResult) -> object:
+def _describe_pause(result: NodePauseResult) -> dict[str, object]:
     return {**asdict(result.pause), "warning": result.warning}
 
 

@@ -6,6 +6,8 @@ slow service has the drain's whole timeout, and a drain that is cancelled kills 
 
 The services must stop before the hand-over begins. After that nothing is renewed (rule R4), so no stop could
 outlast the lease.
+
+The jobs of `is-leader` lines do not depend on the lease. Only a pause waits for them, as its last step.
 """
 
 import asyncio
@@ -18,17 +20,23 @@ from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.base.scheduling import run_in_thread
 from leader.claims.coordinator import JobCoordinator
+from leader.cron.daemon import CronJobProcess
 from leader.election.driver import ElectionDriver
 from leader.election.rules.drains import Drain, DrainPhase
 from leader.election.rules.events import Instant
 from leader.election.shutdown import ShutdownSignal, drain
 from leader.errors import Refused
 from leader.model.handover import POLL_INTERVAL_S
+from leader.node.is_leader_jobs import describe_jobs, still_running
 from leader.node.running_work import RunningJobsSummary
 from leader.server.peers import PeerCredentials
 
 ResultT = TypeVar("ResultT")
+
+PROCESS_POLL_INTERVAL_S = 0.5
+"""Each poll reads all of /proc."""
 
 
 @immutable
@@ -67,6 +75,8 @@ class PendingStepDown:
     is_in_blackout: Callable[[str], bool]
     """Returns whether a hand-over in an election must wait because a cron job is due."""
     shutdown_signal: ShutdownSignal
+    is_leader_jobs: Sequence[CronJobProcess] = ()
+    """The jobs of `is-leader` lines that the drain is waiting for."""
     _waiting_since: Instant = field(default_factory=clock.now_ns)
     _drain: Drain | None = None
     """None once the node is paused. No further run starts then, so all runs are awaited."""
@@ -152,6 +162,22 @@ class PendingStepDown:
                 raise self._timeout_error(remaining[0], is_paused=True)
             await self._sleep()
 
+    async def wait_for_is_leader_jobs(self, jobs: Sequence[CronJobProcess]) -> None:
+        """Wait until these jobs have ended. They must have been found after the node has paused.
+
+        Processes that start later are ignored, because their guard says no. With a line such as
+        `* * * * * sleep 70; leader is-leader && job`, there would otherwise always be one to wait for.
+
+        Raises:
+            Refused: the drain timed out, or the agent is shutting down.
+        """
+        self.is_leader_jobs = jobs
+        while self.is_leader_jobs:
+            if self._has_timed_out:
+                raise self._still_waiting_error(describe_jobs(self.is_leader_jobs), "is paused", can_end=True)
+            await self._sleep(PROCESS_POLL_INTERVAL_S)
+            self.is_leader_jobs = await run_in_thread(lambda: still_running(jobs))
+
     def remaining_work(self) -> list[RunningJobsSummary]:
         """Return the work that the drain waits for, in each election that has any."""
         return list(filter(None, map(self._remaining_work_of, self.requests)))
@@ -185,7 +211,7 @@ class PendingStepDown:
         waiting = (request.election for request in self.requests if not request.is_forced)
         return not self._has_timed_out and any(map(self.is_in_blackout, waiting))
 
-    async def _sleep(self) -> None:
+    async def _sleep(self, interval_s: float = POLL_INTERVAL_S) -> None:
         """Sleep for one polling interval while waiting for jobs.
 
         Polling is used because jobs end in too many code paths to send a notification from each.
@@ -196,7 +222,7 @@ class PendingStepDown:
         if self.shutdown_signal.plan is not None:
             raise self._shutdown_error()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(POLL_INTERVAL_S):
+            async with asyncio.timeout(interval_s):
                 await self.shutdown_signal.wait()
 
     def _timeout_error(self, work: RunningJobsSummary, *, is_paused: bool = False) -> Refused:
@@ -206,10 +232,14 @@ class PendingStepDown:
         else:
             outcome = "is paused" if is_paused else f"does not lead {work.election}, and nothing has changed"
         # A service that is stopping may be finishing a task, so nobody is invited to end it.
-        remedy = "end it, or use a longer --timeout" if work.has_jobs else "use a longer --timeout"
+        return self._still_waiting_error(str(work), outcome, can_end=work.has_jobs)
+
+    def _still_waiting_error(self, work: str, outcome: str, *, can_end: bool) -> Refused:
+        request = self.requests[0]
+        remedy = "end it, or use a longer --timeout" if can_end else "use a longer --timeout"
         return Refused(
-            f"after {format_duration(self.requests[0].timeout_ms)} the drain is still waiting for {work}; "
-            f"{elector.settings.node} {outcome}; {remedy}"
+            f"after {format_duration(request.timeout_ms)} the drain is still waiting for {work}; "
+            f"{self.driver.electors[request.election].settings.node} {outcome}; {remedy}"
         )
 
     def _shutdown_error(self) -> Refused:

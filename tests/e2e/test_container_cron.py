@@ -259,6 +259,17 @@ def test_applications_pythonpath_reaches_jobs_and_alert_commands_but_breaks_noth
     until(lambda: group.lines("paths") == [str(libraries)] * 2, "both have the variable")
 
 
+def test_drain_waits_for_the_job_of_an_is_leader_line(group):
+    """The scheduler runs every line as a `leader once` job, so the agent needs no search of /proc."""
+    replica = group.start(f"1 * * * * LEADER_JOB=slow leader is-leader && {{ {WAITING}; }}\n", 1)
+    group.set_time(1)
+    until(lambda: group.lines("began"), "the job has started")
+    drain = replica.run("pause", "--drain", "--timeout", "1s")
+    assert (drain.returncode, "still waiting for job slow;" in drain.stderr) == (1, True)
+    (group.app / "go").touch()
+    assert replica.run("pause", "--drain").stdout.endswith("no job or service runs here\n")
+
+
 @pytest.mark.parametrize("has_own_pause", [False, True])
 def test_restart_forgets_the_pause_of_the_stop_but_keeps_an_operators(group, has_own_pause):
     """The platform has killed the replica during its stop."""

@@ -2,6 +2,7 @@
 
 import pytest
 
+from leader.base.durations import MINUTE_NS
 from tests.virtual.agent_views import TWO_NODES
 from tests.virtual.job_helpers import recent
 from tests.virtual.service_helpers import MINUTELY, begin_long_job, start, states
@@ -172,6 +173,85 @@ def test_wait_after_the_pause_has_its_own_timeout_by_default(cluster, option, ex
     assert "this node is draining, and waits for job moodle" in leader.output_of("leader status")
     cluster.wait_until("02:02:10")
     assert (drain.result, len(job.minutes), len(set(job.minutes))) == (exit_code, 7, 7)
+
+
+# The jobs of `is-leader` lines.
+
+
+def start_is_leader_job(cluster):
+    """Return the leader at 01:57:20. Its job started at 01:57:01, and takes 100 s."""
+    cluster.job("sync").duration_s = 100
+    cluster.start("57,58 1 * * * root leader is-leader && sync --password=secret\n", TWO_NODES)
+    cluster.wait_until("01:57:20")
+    return cluster.leader()
+
+
+def test_drain_pauses_first_and_then_waits_for_the_is_leader_job(cluster):
+    """The successor starts the next run meanwhile."""
+    leader = start_is_leader_job(cluster)
+    (successor,) = cluster.followers()
+    drain = leader.begin("leader pause --drain")
+    cluster.wait(seconds=3)
+    job = f"cron job sync (user root, pid {cluster.job('sync').starts[0].process.pid})"
+    assert drain.output.startswith(f"waiting for {job} to end; this node is paused")
+    assert f"this node is draining, and waits for {job} to end" in leader.output_of("leader status")
+    assert (cluster.wait_for_process(drain).result, cluster.time) == (0, "01:58:41")
+    assert "no job or service runs here\n" in drain.output
+    assert drain.output.count(job) == 1
+    assert cluster.job("sync").nodes == [leader.name, successor.name]
+
+
+def test_step_down_does_not_wait_for_the_is_leader_job_but_a_later_pause_does(cluster):
+    """The job does not need the leadership, but a reboot of the follower would kill it."""
+    former = start_is_leader_job(cluster)
+    former.output_of("leader step-down --drain")
+    assert cluster.time == "01:57:20"
+    former.output_of("leader pause --drain")
+    assert cluster.time == "01:58:41"
+
+
+def test_drain_that_times_out_on_an_is_leader_job_fails_and_stays_paused(cluster):
+    """The job is not killed."""
+    leader = start_is_leader_job(cluster)
+    drain = leader.run("leader pause --drain --timeout 20s")
+    assert (drain.result, cluster.time) == (1, "01:57:40")
+    assert "still waiting for cron job sync (user root, pid " in drain.output
+    assert f"{leader} is paused" in drain.output
+    assert "secret" not in drain.output + leader.log
+    assert leader.get("/v1/status")["pause"]
+    assert cluster.job("sync").starts[0].process.is_running
+
+
+def test_drain_names_a_day_old_is_leader_job_and_does_not_wait(cluster):
+    """It is taken for a daemon, so the command cannot say that nothing runs."""
+    leader = start_is_leader_job(cluster)
+    leader.cron.jobs[0].started_ns -= 24 * 60 * MINUTE_NS
+    output = leader.output_of("leader pause --drain")
+    assert cluster.time == "01:57:20"
+    assert "for over a day: cron job sync" in output
+    assert "except perhaps from an `is-leader` line" in output
+
+
+def test_drain_ignores_the_lines_that_cron_calls_after_the_pause(cluster):
+    """Each line works for 70 s before it asks, so that one of them is always running."""
+    cluster.job("prepare").duration_s = 70
+    cluster.start("* * * * * root prepare; leader is-leader && sync\n", TWO_NODES)
+    cluster.wait_until("01:57:20")
+    leader = cluster.leader()
+    leader.output_of("leader pause --drain")
+    assert cluster.time == "01:58:11"
+
+
+@pytest.mark.parametrize("time", ["01:57:00.2", "01:57:01"])
+def test_forced_drain_at_the_due_time_leaves_no_is_leader_job_running(cluster, time):
+    """Cron's call comes just after or just before the pause. So its guard says no, or its job is awaited."""
+    cluster.job("sync").duration_s = 30
+    cluster.start("57 1 * * * root leader is-leader && sync\n", ["web1"])
+    cluster.wait_until(time)
+    cluster.leader().output_of("leader pause --drain --force")
+    finished = len(cluster.job("sync").finished)
+    cluster.wait_until("01:57:50")
+    assert finished == len(cluster.job("sync").starts) == (time == "01:57:01")
 
 
 # Two drains at once.

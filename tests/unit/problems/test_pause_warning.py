@@ -46,7 +46,7 @@ def test_pause_warns_only_if_it_switches_the_spare_leader_off(
 
     monkeypatch.setattr(problems, "fetch_document", fetch_document)
     monkeypatch.setattr(Client, "pause", lambda *_arguments, **_options: {"warning": ""})
-    assert main(["pause"]) == 0
+    assert main(["pause", "--force"]) == 0
     assert capsys.readouterr() == (
         "this node is paused until `leader resume`, even across restarts\n",
         stderr,

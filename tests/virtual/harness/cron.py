@@ -89,6 +89,8 @@ class Cron:
         self.process: Process | None = None
         self.time_zone = ""
         """The daemon's `TZ`. Set it before a start. Without one, it uses UTC."""
+        self.jobs: list[Process] = []
+        """The shell of each line that was running at the latest minute, or has started in it."""
         self._machine = machine
         self._table: dict[str, tuple[int, list[Entry]]] = {}
         """The mtime and entries of each loaded file."""
@@ -135,9 +137,11 @@ class Cron:
                 sleep((-machine.wall_ns() % MINUTE_NS) / 1e9 + WAKE_S + machine.loop.random.uniform(0, 0.1))
             self._table = self._read_table()
             now = self._local_minute()
+            self.jobs = [job for job in self.jobs if job.is_running]
             for entry in self._due_entries(last, now):
                 command = [entry.variables["SHELL"], "-c", entry.command]
-                current_process().spawn(partial(shell.run, command), machine.environment | entry.variables)
+                environment = machine.environment | entry.variables
+                self.jobs.append(current_process().spawn(partial(shell.run, command), environment))
             # After a small step back, the fixed times until `last` have already run.
             last = now if last - now > MAX_JUMP_MINUTES else max(last, now)
 

@@ -101,6 +101,21 @@ def _is_cron_running(monitor: daemon.CronDaemonMonitor) -> bool:
     return machine.cron.is_running
 
 
+@replaces(daemon, "running_cron_jobs")
+def _running_cron_jobs(except_pid: int = 0) -> list[daemon.CronJobProcess]:  # noqa: ARG001 - it is pytest's
+    """The virtual shell never replaces itself with the job, like dash."""
+    machine = current_process().machine
+    children = {it.parent: (it.pid, it.argv[0]) for it in reversed(machine.processes) if it.argv}
+    booted_ns = machine.loop.now_ns - machine.uptime_ns()
+    return [
+        daemon.CronJobProcess(
+            job.pid, "sh", "root", tuple(job.argv), job.started_ns - booted_ns, children.get(job)
+        )
+        for job in machine.cron.jobs
+        if job.is_running
+    ]
+
+
 @replaces(files, "open_regular_file")
 def _open_unless_disk_is_full(path: Path, flags: int, *mode: int) -> int:
     machine = current_process().machine

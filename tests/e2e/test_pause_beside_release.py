@@ -1,0 +1,60 @@
+"""`leader pause` under real cron, when either the command or the agent is of the previous release."""
+
+import shlex
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
+from tests.support.cron_cluster import MINUTE_S, CronCluster, cron_cluster, needs_cron_cluster
+from tests.support.polling import until
+
+pytestmark = [pytest.mark.slow, needs_cron_cluster, pytest.mark.needs("git"), pytest.mark.timeout(600)]
+CRONTAB = "* * * * * root leader is-leader && record report && sleep 600\n"
+RUN_TIMEOUT_S = 150
+
+
+@pytest.fixture
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Return the previous release."""
+    return shared_release(tmp_path_factory, PREVIOUS_RELEASE)
+
+
+@pytest.fixture
+def cluster() -> Iterator[CronCluster]:
+    """Provide one node that has not started."""
+    with cron_cluster(CRONTAB, "a", lease="10s") as booted:
+        yield booted
+
+
+def start_and_wait_for_job(cluster: CronCluster) -> int:
+    """Return the minute of the job's first run, as soon as that has started."""
+    cluster.start(minute_in_s=25)
+    return until(lambda: cluster.runs("report"), "cron starts the job", RUN_TIMEOUT_S)[0].minute
+
+
+def test_drain_of_released_command_waits_for_the_is_leader_job(
+    release: Release, cluster: CronCluster
+) -> None:
+    """The agent does the waiting. The command also accepts its longer response."""
+    start_and_wait_for_job(cluster)
+    node, drain = cluster.nodes["a"], shlex.join([*release.command, "pause", "--drain", "--timeout"])
+    ended = node.shell(f"{drain} 1s")
+    assert ended.code == 1
+    assert "still waiting for cron job sleep (user root, pid " in ended.stderr
+    pid = ended.stderr.partition(", pid ")[2].partition(")")[0]
+    assert node.shell(f"kill {pid} && {drain} 30s").code == 0
+
+
+def test_pause_waits_for_the_due_line_of_a_released_agent(release: Release, cluster: CronCluster) -> None:
+    """That agent's drain overlooks the running job, so the command must not say that nothing runs."""
+    node = cluster.nodes["a"]
+    node.program = release.command
+    minute = start_and_wait_for_job(cluster)
+    pause = shlex.join([sys.executable, "-m", "leader", "pause"])
+    assert node.shell(pause).code == 0
+    assert cluster.time() >= minute * MINUTE_S + 10
+    ended = node.shell(f"{pause} --drain --force")
+    assert ended.code == 0
+    assert "except perhaps from an `is-leader` line" in ended.output
