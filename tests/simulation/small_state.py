@@ -137,6 +137,7 @@ def copy_elector(elector: Elector) -> Elector:
     twin: Elector = _shallow_copy(elector)
     electorate: ElectionStateTracker = _shallow_copy(elector.election_state)
     electorate.trackers = {name: _copy_tracker(witness) for name, witness in electorate.trackers.items()}
+    electorate._released_at = dict(electorate._released_at)
     twin.election_state = electorate
     twin._unreleasable = set(elector._unreleasable)
     twin._effects = []

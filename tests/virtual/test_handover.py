@@ -149,3 +149,12 @@ def test_wait_of_a_stopping_agent_can_be_interrupted(cluster, interruption):
     INTERRUPTIONS[interruption](a)
     assert cluster.wait_for_process(a.agent).result == 0
     assert cluster.time < WINDOW_END
+
+
+def test_leaders_that_stop_within_one_heartbeat_hand_over_to_a_running_node(cluster):
+    """Naming a stopped node as the successor would leave the cluster without a leader for 3 s."""
+    cluster.start(names=("a", "b", "c", "d"), lease="30s")
+    cluster.wait(seconds=30)
+    for _ in range(3):
+        cluster.leader().stop_agent()
+        cluster.wait_for(lambda: any(each.leads() for each in cluster.machines), within_s=0.5, step_s=0.05)

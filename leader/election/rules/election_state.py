@@ -51,6 +51,8 @@ class ElectionStateTracker:
         self._began = now
         self.first_seen: dict[tuple[str, str], Instant] = {}
         """When each incarnation of another node was first seen, and so began watching records."""
+        self._released_at: dict[str, Instant] = {}
+        """When each node was seen releasing the lease. Kept until that node registers again or leaves."""
         self._own_wall_ms = 0
         self._higher_ranked: dict[tuple[int, bool], list[CandidateNode]] = {}
         """Cache of the candidates that outrank this node, keyed by this node's priority and `ranks_last`."""
@@ -80,6 +82,19 @@ class ElectionStateTracker:
         if tracker.plausible:
             self.known_term = max(self.known_term, term)
 
+    def record_release(self, tracker: ServerLeaseTracker) -> None:
+        """Remember who released the lease, if the record of this Redis server is a release."""
+        record = tracker.record
+        if record is not None and record.state is LeaseState.RELEASED and record.holder:
+            self._released_at[record.holder.node] = tracker.unchanged_since
+
+    def possibly_stopped(self) -> frozenset[str]:
+        """Return the candidates that have not registered since they released the lease."""
+        released_at = self._released_at
+        return frozenset(
+            c.node for c in self.candidates if c.node in released_at and c.seen_at <= released_at[c.node]
+        )
+
     def _highest_plausible_term(self) -> int:
         return min(max(self._own_wall_ms, self._majority_ms()) + TEN_YEARS_MS, MAX_TERM - 1)
 
@@ -90,6 +105,7 @@ class ElectionStateTracker:
         """
         self.candidates = candidates
         self._higher_ranked = {}
+        self._released_at = {node: self._released_at[node] for node in self.possibly_stopped()}
         self.first_seen = {(c.node, c.incarnation): self._first_seen_at(c) for c in candidates}
         reported = {
             candidate.processes for candidate in candidates if now - candidate.seen_at < self.lease_ns

@@ -240,6 +240,7 @@ class Elector:
             now,
             self.lease_ns,
             self._unsuitable_successors(),
+            known.possibly_stopped(),
         )
 
     def _unsuitable_successors(self) -> frozenset[str]:
@@ -394,6 +395,7 @@ class Elector:
             self.election_state.record_reply(tracker, reply)
         # Even a late reply's term counts as seen, so that no later claim uses a lower one (R2).
         self.election_state.record_term(tracker, reply.result.record)
+        self.election_state.record_release(tracker)
         if pending is not None and self.tenure is not None:
             self._count_vote(self.tenure, tracker, pending, reply, now)
         self._resend_lost_release(tracker, now)
@@ -412,6 +414,7 @@ class Elector:
         tracker = self.election_state.trackers[event.instance]
         if tracker.on_published(event.record, now):
             self.election_state.record_term(tracker, event.record)
+            self.election_state.record_release(tracker)
             self._resend_lost_release(tracker, now)
             if event.record.state is LeaseState.RELEASED:
                 self._on_released(tracker, event.record, now)

@@ -118,6 +118,8 @@ class SuccessorSelector:
     lease_ns: int
     unsuitable: frozenset[str] = frozenset()
     """The nodes that the hand-over policy advises against."""
+    possibly_stopped: frozenset[str] = frozenset()
+    """The nodes that have not registered since they released the lease."""
 
     def best(self) -> SuccessorChoice:
         """Choose the best-ranked eligible node, preferring those that could lead immediately."""
@@ -144,10 +146,21 @@ class SuccessorSelector:
         ]
 
     def _eligible(self) -> list[CandidateNode]:
-        """Return the nodes that can lead. Those that rank last or are unsuitable are a last resort."""
+        """Return the nodes that can lead.
+
+        Those that rank last, are unsuitable or may have stopped are a last resort.
+        """
         eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
         preferred = [candidate for candidate in eligible if not candidate.ranks_last] or eligible
-        return [candidate for candidate in preferred if candidate.node not in self.unsuitable] or preferred
+        suitable = [
+            candidate for candidate in preferred if candidate.node not in self.unsuitable
+        ] or preferred
+        # The list of nodes is read once per heartbeat, and a release does not say whether its agent exits.
+        # Suppose that a stops and hands over to b, and b stops a second later. The list on b still shows a
+        # as eligible. If b named a, then c would wait a tenth of the lease for a node that has gone.
+        # But a may only have stepped down, so it remains the choice if every other node is about to leave.
+        running = [candidate for candidate in suitable if candidate.node not in self.possibly_stopped]
+        return running if any(not candidate.leaves for candidate in running) else suitable
 
     def named(self, node: str) -> SuccessorChoice:
         """Select `node` as the next leader, or return the reason why it cannot take over."""

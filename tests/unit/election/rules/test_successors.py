@@ -21,7 +21,7 @@ from leader.election.rules.successors import (
     ranked_before,
     step_ns,
 )
-from tests.rules.driver import LEASE_MS, Driver, held
+from tests.rules.driver import LEASE_MS, Driver, held, released
 
 LEASE_NS = LEASE_MS * MILLISECOND_NS
 NODES = [f"n{number}" for number in range(8)]
@@ -130,6 +130,53 @@ def test_best_ranked_eligible_node_is_chosen_as_successor() -> None:
     weak, strong = replace(ELIGIBLE, priority=50), replace(ELIGIBLE, node="c")
     strongest = replace(ELIGIBLE, node="d", priority=200, sees_majority=False)
     assert choose_successor(None, weak, strong, strongest) == SuccessorChoice("c")
+
+
+PREVIOUS_LEADER = replace(ELIGIBLE, priority=300)
+THIRD_NODE = replace(ELIGIBLE, node="c")
+
+
+def leader_after_release(*candidates: CandidateNode) -> Driver:
+    """Return a leader that took over from b, and last read the list of nodes before b's release."""
+    node = Driver()
+    node.handle(NodeRegistryRead(candidates))
+    node.wait(100)
+    node.answer_all(released(successor="a"), "x", "y")
+    node.grant("x")
+    node.grant("y")
+    return node
+
+
+def successor_of(node: Driver, to: str | None = None) -> str:
+    """Return the node that this leader would hand over to."""
+    return node.elector.choose_successor(to, round(node.now_ms * MILLISECOND_NS)).node
+
+
+def test_previous_leader_is_not_chosen_as_successor_until_it_registers_again() -> None:
+    """It may have stopped. Reading its old registration once more proves nothing."""
+    node = leader_after_release(PREVIOUS_LEADER, THIRD_NODE)
+    assert successor_of(node) == "c"
+    node.wait(100)
+    node.handle(NodeRegistryRead((PREVIOUS_LEADER, THIRD_NODE)))
+    assert successor_of(node) == "c"
+    registered = replace(PREVIOUS_LEADER, seen_at=round(node.now_ms * MILLISECOND_NS))
+    node.handle(NodeRegistryRead((registered, THIRD_NODE)))
+    assert successor_of(node) == "b"
+
+
+@pytest.mark.parametrize(
+    "others",
+    [(), (replace(THIRD_NODE, contends=False),), (replace(THIRD_NODE, leaves=True),)],
+    ids=["two nodes", "paused", "draining"],
+)
+def test_previous_leader_is_chosen_as_successor_if_no_other_node_can_stay_leader(others) -> None:
+    """It may only have stepped down."""
+    assert successor_of(leader_after_release(PREVIOUS_LEADER, *others)) == "b"
+
+
+def test_previous_leader_can_be_requested_as_successor() -> None:
+    """An operator may undo a step-down at once."""
+    assert successor_of(leader_after_release(PREVIOUS_LEADER, THIRD_NODE), to="b") == "b"
 
 
 def test_requested_node_is_chosen_as_successor() -> None:
