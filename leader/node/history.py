@@ -3,13 +3,18 @@
 Every node keeps its own, for display only: no election decision reads it. Other nodes' leaderships are
 observed in the lease records, and their end reasons come from the node registry. Timestamps are the local
 wall clock at observation, or derived from the term if observed late. Durations use the boot clock.
+
+A leadership counts only for as long as this node knows that it lasted. Suppose that a leader loses power at
+02:00 and boots at 02:40. It could not record its end, and must not count those 40 minutes. So the duration of
+each ongoing leadership is saved once a minute, and after a restart it grows only when a renewal is seen.
 """
 
 import contextlib
+from collections.abc import Collection
 from dataclasses import asdict, dataclass, fields, replace
 
 from leader.base import clock
-from leader.base.durations import DAY_MS, MILLISECOND_NS
+from leader.base.durations import DAY_MS, MILLISECOND_NS, MINUTE_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import LeadershipPeriodView, StallOrClockJumpView
 from leader.base.validators import require_int, require_strings
@@ -34,7 +39,7 @@ EXPIRED = "it was neither renewed nor released, and its node has not reported wh
 DOWN = "its agent was down, and did not come back in time"
 UNSEEN = "its end was not observed: this node's agent was down, frozen, or had no majority"
 
-_TRANSIENT_FIELDS = ("since", "renewed", "released")
+_TRANSIENT_FIELDS = ("since", "renewed", "released", "end_noticed_ms")
 
 
 @dataclass(slots=True)
@@ -42,7 +47,8 @@ class LeadershipHistoryEntry:
     """One node's period of leadership, as stored in the history.
 
     `since` (the start) and `renewed` (the last observed renewal) use the boot clock and are not saved. The
-    other timestamps use the wall clock.
+    other timestamps use the wall clock. `renewed` is None until this process has seen the leader at work.
+    Until the leadership ends, `lasted_ms` is its last saved duration, or 0 if none was saved.
     """
 
     election: str
@@ -57,8 +63,15 @@ class LeadershipHistoryEntry:
     renewed: Instant | None = None
     released: bool = False
     """Whether a release was observed on any Redis server."""
+    end_noticed_ms: int | None = None
+    """When this process recorded the end, which is long after `ended_ms` if it was frozen or down."""
     unseen: bool = False
     """Whether this node missed its end or the next start, which leaves the leaderless gap unknown."""
+
+    @property
+    def saved_until_ms(self) -> int:
+        """The wall-clock time up to which the history file shows this leadership."""
+        return self.began_ms + self.lasted_ms
 
     def line(self) -> HistoryLine:
         """Return the fields that are saved in the history file."""
@@ -82,7 +95,7 @@ class StallHistoryEntry:
 
 @immutable
 class LeaseRenewalObservation:
-    """The time at which this node last saw the leader renew its lease.
+    """The time at which this node last saw the leader renew its lease, or None if it has seen no renewal.
 
     `blind` means that this node may have missed changes: it had been unable to reach a majority of the Redis
     servers for more than one lease period.
@@ -106,7 +119,10 @@ class LeadershipHistory:
         """Whether the file's last cluster header names this cluster."""
         self._own_ends: tuple[PublishedLeadershipEndCause, ...] | None = None
         """The cached result of `own_ends`, which every heartbeat needs."""
+        self._periods: dict[tuple[str, int, int], LeadershipHistoryEntry] = {}
+        """All entries in order, by election, term and start. A term has several if its lease had expired."""
         self._entries: dict[tuple[str, int], LeadershipHistoryEntry] = {}
+        """The latest entry of each election and term."""
         self._ongoing: dict[str, LeadershipHistoryEntry] = {}
         """The ongoing leadership of each election."""
         self._incidents: list[StallHistoryEntry] = []
@@ -138,13 +154,19 @@ class LeadershipHistory:
             require_strings([entry.election, entry.node, entry.cause, entry.reason])
             for number in (entry.term, entry.began_ms, ended_ms, entry.lasted_ms):
                 require_int(number, maximum=MAX_NUMBER)
-            self._entries[entry.election, entry.term] = entry
+            self._store(entry)
         else:
             incident = StallHistoryEntry(**values)  # type: ignore[arg-type]
             require_strings([incident.kind, incident.sentence])
             require_int(incident.at_ms, maximum=MAX_NUMBER)
             require_int(incident.duration_ms, -MAX_NUMBER, MAX_NUMBER)
             self._incidents.append(incident)
+
+    def _store(self, entry: LeadershipHistoryEntry) -> None:
+        earlier = self._entries.get((entry.election, entry.term))
+        if earlier is not None and earlier.began_ms != entry.began_ms and earlier.ended_ms is None:
+            del self._periods[_period_key(earlier)]  # the line with its end was lost
+        self._periods[_period_key(entry)] = self._entries[entry.election, entry.term] = entry
 
     def _write(self, line: HistoryLine) -> None:
         """Append a line, and compact the file once most of it is outdated."""
@@ -153,7 +175,7 @@ class LeadershipHistory:
             self._history_file.add(self._cluster_line())
         self._history_file.add(line)
         self._own_ends = None
-        if self._history_file.length > 2 * (len(self._entries) + len(self._incidents)) + COMPACTION_SLACK:
+        if self._history_file.length > 2 * (len(self._periods) + len(self._incidents)) + COMPACTION_SLACK:
             self._history_file.compact(self._lines)
 
     def _lines(self) -> list[HistoryLine]:
@@ -181,16 +203,50 @@ class LeadershipHistory:
         if blind and known is None:
             self._mark_gap_unknown(election)
         age_ms = _estimate_age_ms(term) if blind else 0
-        entry = LeadershipHistoryEntry(
-            election, term, node, clock.wall_ms() - age_ms, since=now - age_ms * MILLISECOND_NS
-        )
-        self._entries[election, term] = self._ongoing[election] = entry
-        self._write(entry.line())
-        self._trim()
+        entry = self._begin(election, term, node, now, age_ms)
+        # A record that is seen for the first time may be that of a leader that died long ago.
+        entry.renewed = None if blind else now
         reported_end = self._unmatched_ends.pop((election, term), None)
         if reported_end is not None:
             self.record_reported_end(node, reported_end, now)
         return True
+
+    def _begin(
+        self, election: str, term: int, node: str, now: Instant, age_ms: int = 0
+    ) -> LeadershipHistoryEntry:
+        entry = LeadershipHistoryEntry(
+            election, term, node, clock.wall_ms() - age_ms, since=now - age_ms * MILLISECOND_NS, renewed=now
+        )
+        self._store(entry)
+        self._ongoing[election] = entry
+        self._write(entry.line())
+        self._trim()
+        return entry
+
+    def record_resumption(self, election: str, term: int, now: Instant, lease_ms: int) -> None:
+        """Record that this node has resumed its term after a restart of its agent.
+
+        If no other node took over, that succeeds even after hours. The term then gets a second entry, so that
+        the downtime is left out. A short downtime cannot be told from the age of the saved duration.
+        """
+        entry = self._ongoing.get(election)
+        if entry is None or entry.term != term:
+            return
+        if entry.lasted_ms and clock.wall_ms() - entry.saved_until_ms > MINUTE_MS + lease_ms:
+            self._end_unseen(entry, now, blind=True)
+            self._begin(election, term, self._node, now)
+        else:
+            self._record_renewal(entry, now)
+
+    def _record_renewal(self, entry: LeadershipHistoryEntry, renewed: Instant | None) -> None:
+        """Extend an ongoing leadership, and save its duration at the first renewal of each minute."""
+        if renewed is None:
+            return
+        entry.renewed, renewed_ms = renewed, _to_wall_ms(renewed)
+        is_saved = entry.lasted_ms and renewed_ms // MINUTE_MS == entry.saved_until_ms // MINUTE_MS
+        if not is_saved and renewed_ms > entry.began_ms and _period_key(entry) in self._periods:
+            entry.lasted_ms = renewed_ms - entry.began_ms
+            self._write(entry.line())
 
     def _mark_gap_unknown(self, election: str) -> None:
         """Mark the length of the leaderless period after the election's latest leadership as unknown."""
@@ -200,16 +256,21 @@ class LeadershipHistory:
             self._write(last.line())
 
     def record_end(self, end: PublishedLeadershipEndCause, at: Instant) -> None:
-        """Record when and why a leadership ended, or update the reason."""
+        """Record when and why a leadership ended, or update the reason.
+
+        The end is before `at` if this node was down or its leader was frozen, since it is then noticed late.
+        """
         entry = self._entries.get((end.election, end.term))
         if entry is None or (entry.cause, entry.reason) == (end.cause, end.reason):
             return
+        entry.end_noticed_ms = _to_wall_ms(at)
         if entry.ended_ms is None:
-            entry.ended_ms = clock.wall_ms() - (clock.now_ns() - at) // MILLISECOND_NS
-            lasted_ms = entry.ended_ms - entry.began_ms
-            entry.lasted_ms = max(
-                0, lasted_ms if entry.since is None else (at - entry.since) // MILLISECOND_NS
-            )
+            if entry.renewed is None and not entry.released:
+                entry.ended_ms, entry.unseen = entry.saved_until_ms, True
+            else:
+                if end.cause == LeadershipEndCause.FROZEN and entry.renewed is not None:
+                    at = max(entry.renewed, entry.since or 0)
+                entry.ended_ms, entry.lasted_ms = _to_wall_ms(at), _duration_ms(entry, at)
             if self._ongoing.get(entry.election) is entry:
                 del self._ongoing[entry.election]
         entry.cause, entry.reason = end.cause, end.reason
@@ -223,27 +284,39 @@ class LeadershipHistory:
         observation: LeaseRenewalObservation = UNINTERRUPTED,
     ) -> bool:
         """Record the lease holder that most Redis servers report; return True if another node took over."""
-        known = self._ongoing.get(election) or self._reopen(election, holder)
+        known = self._ongoing.get(election) or self._reopen(election, holder, observation.renewed)
         if known is not None and holder is not None and known.term == holder.term:
-            known.renewed = observation.renewed
+            self._record_renewal(known, observation.renewed)
             return False
         if holder is not None:
             is_new = self.record_start(election, holder.term, holder.node, now, blind=observation.blind)
             return is_new and holder.node != self._node
-        if known is not None and known.node != self._node:
+        if known is not None:
             self._end_unseen(known, now, blind=observation.blind)
         return False
 
-    def _reopen(self, election: str, holder: LeaseHolder | None) -> LeadershipHistoryEntry | None:
-        """Undo the recorded end of another node's leadership if `holder` shows that the node still leads.
+    def record_left_elections(self, configured: Collection[str], now: Instant) -> None:
+        """End the ongoing leaderships of the elections that this node no longer takes part in."""
+        for entry in [entry for election, entry in self._ongoing.items() if election not in configured]:
+            self._end_unseen(entry, now, blind=True)
 
-        Return the reopened history entry, or None if nothing changed.
+    def _reopen(
+        self, election: str, holder: LeaseHolder | None, renewed: Instant | None
+    ) -> LeadershipHistoryEntry | None:
+        """Continue an ended leadership if its node has renewed its lease since.
+
+        An end that this node did not see is undone. After an expiry that it saw, a new entry begins.
+        Return the ongoing entry, or None if nothing changed.
         """
         last = self._entries.get((election, holder.term)) if holder else None
-        if last is None or holder is None or last.node != holder.node or last.node == self._node:
+        if last is None or holder is None or renewed is None or last.node != holder.node:
             return None
         is_last = all(k.term <= last.term for k in self._entries.values() if k.election == election)
-        if not is_last or last.cause not in (LeadershipEndCause.EXPIRED, LeadershipEndCause.UNSEEN):
+        if not is_last:
+            return None
+        if last.cause == LeadershipEndCause.EXPIRED:
+            return self._begin(election, last.term, last.node, clock.now_ns())
+        if last.cause != LeadershipEndCause.UNSEEN:
             return None
         last.ended_ms, last.lasted_ms, last.cause, last.reason, last.unseen = None, 0, "", "", False
         self._ongoing[election] = last
@@ -288,15 +361,17 @@ class LeadershipHistory:
         cause, reason, at = LeadershipEndCause.EXPIRED, EXPIRED, max(entry.renewed or now, entry.since or 0)
         if entry.released:
             cause, reason, at = LeadershipEndCause.RELEASED, RELEASED, now
-        elif entry.since is None and entry.node == self._node:
-            reason, entry.unseen = DOWN, True
-        elif blind:
+        elif entry.renewed is None and entry.node == self._node:
+            reason = DOWN
+        elif blind or entry.renewed is None:
             cause, reason, entry.unseen = LeadershipEndCause.UNSEEN, UNSEEN, True
         self.record_end(PublishedLeadershipEndCause(entry.election, entry.term, cause, reason), at)
 
     def _trim(self) -> None:
-        for key in list(self._entries)[: max(0, len(self._entries) - MAX_LEADERSHIPS)]:
-            del self._entries[key]
+        for key in list(self._periods)[: max(0, len(self._periods) - MAX_LEADERSHIPS)]:
+            entry = self._periods.pop(key)
+            if self._entries.get(key[:2]) is entry:
+                del self._entries[key[:2]]
         del self._incidents[:-MAX_INCIDENTS]
 
     # Queries.
@@ -304,9 +379,11 @@ class LeadershipHistory:
     def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
         """Return why this node's recent leaderships ended, for publishing to the other nodes."""
         if self._own_ends is None or len(self._own_ends) > MIN_PUBLISHED_ENDS:  # the extra ones expire
-            own = [entry for entry in self._all() if entry.node == self._node and entry.cause]
+            own = [entry for entry in self._entries.values() if entry.node == self._node and entry.cause]
             fresh_ms = clock.wall_ms() - RECENT_END_MS
-            recent = [entry for entry in own[:-MIN_PUBLISHED_ENDS] if (entry.ended_ms or 0) > fresh_ms]
+            recent = [
+                e for e in own[:-MIN_PUBLISHED_ENDS] if (e.end_noticed_ms or e.ended_ms or 0) > fresh_ms
+            ]
             recent += own[-MIN_PUBLISHED_ENDS:]
             ends = [PublishedLeadershipEndCause(e.election, e.term, e.cause, e.reason) for e in recent]
             self._own_ends = trim_ends(ends)
@@ -336,7 +413,22 @@ class LeadershipHistory:
         )
 
     def _all(self) -> list[LeadershipHistoryEntry]:
-        return list(self._entries.values())
+        return list(self._periods.values())
+
+
+def _period_key(entry: LeadershipHistoryEntry) -> tuple[str, int, int]:
+    return entry.election, entry.term, entry.began_ms
+
+
+def _to_wall_ms(at: Instant) -> int:
+    return clock.wall_ms() - (clock.now_ns() - at) // MILLISECOND_NS
+
+
+def _duration_ms(entry: LeadershipHistoryEntry, until: Instant) -> int:
+    """Return how long a leadership has lasted at `until`, by the boot clock if this process saw it begin."""
+    if entry.since is None:
+        return max(0, _to_wall_ms(until) - entry.began_ms)
+    return max(0, until - entry.since) // MILLISECOND_NS
 
 
 def _estimate_age_ms(term: int) -> int:
@@ -350,11 +442,8 @@ def _estimate_age_ms(term: int) -> int:
 
 
 def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant) -> LeadershipPeriodView:
-    lasted_ms = entry.lasted_ms
-    if entry.ended_ms is None:
-        lasted_ms = (
-            clock.wall_ms() - entry.began_ms if entry.since is None else (now - entry.since) // MILLISECOND_NS
-        )
+    is_only_saved = entry.since is None and entry.renewed is None
+    lasted_ms = _duration_ms(entry, now) if entry.ended_ms is None and not is_only_saved else entry.lasted_ms
     is_unseen = entry.ended_ms is None or next_began_ms is None or entry.unseen
     return LeadershipPeriodView(
         election=entry.election,

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.scheduling import CoalescingTimer
 from leader.election.leadership_status import last_renewal, sees_majority
@@ -36,7 +37,11 @@ class LeadershipHistoryRecorder:
         self._processed_entries: dict[str, NodeRegistryEntry] = {}
         self._majority_seen_at: dict[str, Instant] = {}
         """When a majority was last reachable, by election."""
+        self._started_at = clock.now_ns()
+        self._blind_until: dict[str, Instant] = {}
+        """When this node last began to observe each election, after its start or an outage."""
         self._update_timer = make_timer(self.update)
+        history.record_left_elections(electors, self._started_at)
 
     def on_record(self, election: str, record: LeaseRecord) -> None:
         """Schedule a history update when Redis publishes a lease change other than a renewal."""
@@ -56,6 +61,11 @@ class LeadershipHistoryRecorder:
         for election, elector in self._electors.items():
             holder = elector.election_state.current_holder(now)
             observation = self._observe(elector, holder, now)
+            if holder is None or holder.node == elector.settings.node:
+                if elector.is_resuming:
+                    continue
+                # The record of this node's own lease outlives a killed agent, so only the elector knows.
+                holder = elector.tenure.holder if elector.tenure and elector.leads(now) else None
             if observation and self._history.record_holder(election, holder, now, observation) and holder:
                 self._event_bus.publish(
                     "leader-changed",
@@ -75,17 +85,25 @@ class LeadershipHistoryRecorder:
     ) -> LeaseRenewalObservation | None:
         """Return the leader's last lease renewal, and whether this node may have missed a change of leader.
 
-        Return None until a majority of the Redis servers has replied for the first time. Also return None
-        during the first lease period after losing contact with that majority.
+        Return None during the first lease period in which too few Redis servers reply to tell who leads.
         """
-        election = elector.settings.election
+        election, state = elector.settings.election, elector.election_state
         saw_at = self._majority_seen_at.get(election)
         is_blind = saw_at is None or now - saw_at > elector.lease_ns
-        if holder is not None or sees_majority(elector, now):
+        if holder is not None or (sees_majority(elector, now) and not state.may_have_unseen_holder(now)):
             self._majority_seen_at[election] = now
-        elif saw_at is None or not is_blind:
+        elif now - (self._started_at if saw_at is None else saw_at) <= elector.lease_ns:
             return None
-        return LeaseRenewalObservation(last_renewal(elector, holder) if holder else None, is_blind)
+        if is_blind:
+            self._blind_until[election] = now
+        if elector.leads(now):
+            return LeaseRenewalObservation(now, is_blind)
+        renewed = last_renewal(elector, holder) if holder else None
+        # A record looks freshly renewed when it is first read, even if its leader died an hour ago.
+        # Only a change after all servers have had time to reply is a renewal.
+        if renewed is not None and renewed <= self._blind_until[election] + elector.call_timeout_ns:
+            renewed = None
+        return LeaseRenewalObservation(renewed, is_blind)
 
     def _on_release(self, election: str, term: int) -> None:
         """Record that a leader released its lease.
@@ -101,7 +119,9 @@ class LeadershipHistoryRecorder:
         """Record this node's own gains and losses of leadership."""
         match change:
             case {"event": "gained", "election": str(election), "term": int(term), "node": str(node)}:
-                self._history.record_start(election, term, node, clock.now_ns())
+                now, lease_ms = clock.now_ns(), self._electors[election].lease_ns // MILLISECOND_NS
+                if not self._history.record_start(election, term, node, now):
+                    self._history.record_resumption(election, term, now, lease_ms)
             case {
                 "event": "lost",
                 "election": str(election),

@@ -6,7 +6,6 @@ It is derived from this node's leadership history and from the job histories, an
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from leader.base.snapshot import LeadershipPeriodView
 from leader.base.steps import Steps
 from leader.model.cluster_state import ClusterState, parse_utc
 from leader.model.job_history import JobHistory
@@ -49,7 +48,7 @@ def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage 
     if not later or len(later) == len(periods):
         return None
     following, previous = later[-1], periods[len(later)]
-    earliest_ms, until_ms = _last_seen_leading_ms(state, previous, at_ms), parse_utc(following.began)
+    earliest_ms, until_ms = parse_utc(previous.ended or following.began), parse_utc(following.began)
     # Other nodes may have led while this one was down. Their runs show it.
     for key in state.jobs:
         with state.isolate_job(key):
@@ -72,15 +71,6 @@ def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage 
     # An agent that was down itself knows only that the outage had begun by the first lost run.
     was_observed = earliest_ms >= state.started_ms
     return outage if was_observed else outage._replace(latest_ms=max(earliest_ms, first_loss_ms))
-
-
-def _last_seen_leading_ms(state: ClusterState, period: LeadershipPeriodView, at_ms: int) -> int:
-    """Return the last time at which this node knows that a leadership lasted."""
-    ended_ms = parse_utc(period.ended) if period.ended else state.now_ms
-    # The history extends a leadership over the time in which this node's agent was down.
-    has_ended_at_start = abs(ended_ms - state.started_ms) <= MAX_FAILOVER_LEASES * state.view.lease_ms
-    is_extended = at_ms < min(ended_ms, state.started_ms) and (period.gap_ms is None or has_ended_at_start)
-    return parse_utc(period.began) if is_extended else ended_ms
 
 
 def _labels(state: ClusterState, job: JobHistory, outage: Outage) -> Iterator[str]:

@@ -73,7 +73,7 @@ FIELDS = {
     LeaseResumeScope: "boot machine directory cluster node configuration",
     NodePause: "reason by since_ms until_ms",
     LeadershipHistoryEntry: "election term node began_ms ended_ms lasted_ms cause reason since renewed "
-    "released unseen",
+    "released end_noticed_ms unseen",
     StallHistoryEntry: "kind at_ms duration_ms sentence",
     Mute: "job since_ms until_ms reason user",
     MuteChangeResult: "changed warning now_ms mutes older_nodes",

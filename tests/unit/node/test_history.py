@@ -1,6 +1,7 @@
 """The leadership history: reported and observed changes, and their persistence across restarts."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -144,6 +145,73 @@ async def test_history_survives_restart_without_inventing_end_times(recorded, hi
     assert reloaded.leaderships(SECOND)[2].gap_ms is None
 
 
+@pytest.fixture
+def set_time(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], int]:
+    """Return a function that sets both clocks to some seconds after a full minute. It returns the instant."""
+
+    def set_to(seconds: int) -> int:
+        monkeypatch.setattr(clock, "wall_ms", lambda: 1_800_000_000_000 + seconds * 1000)
+        monkeypatch.setattr(clock, "now_ns", lambda: seconds * SECOND)
+        return seconds * SECOND
+
+    return set_to
+
+
+def renew_until(
+    history_file: LeadershipHistoryFile, set_time: Callable[[int], int], node: str, end_s: int
+) -> None:
+    """Record that `node` leads in term 5 and renews every 10 s, from second 0."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    for seconds in range(0, end_s + 1, 10):
+        now = set_time(seconds)
+        recorded.record_holder("default", held(node, 5), now, LeaseRenewalObservation(now))
+
+
+@pytest.mark.parametrize(("node", "cause"), [("a", "expired"), ("b", "unseen")])
+@pytest.mark.parametrize("ending", ["later leader", "no leader", "report", "election removed"])
+async def test_downtime_does_not_count_as_leading(history_file, tmp_path, set_time, node, cause, ending):
+    """The leadership lasts until its last saved renewal, however its end is noticed."""
+    renew_until(history_file, set_time, node, 150)
+    history_file.close()
+    now, reloaded = set_time(3000), load_history(tmp_path)
+    assert reloaded.leaderships(now)[0].lasted_ms == 120_000
+    if ending == "report":
+        reloaded.record_reported_end(node, end_of(5, cause), now)
+    elif ending == "election removed":
+        reloaded.record_left_elections(["other"], now)
+    else:
+        reloaded.record_holder("default", held("c", 6) if ending == "later leader" else None, now, BLIND)
+    view = reloaded.leaderships(now)[-1]
+    assert (view.lasted_ms, view.cause, view.gap_ms) == (120_000, cause, None)
+    assert view.ended == clock.utc_iso(clock.wall_ms() - (3000 - 120) * 1000)
+
+
+async def test_duration_is_saved_once_a_minute(history_file, set_time):
+    """The other lines are the cluster's name, the start, and the first renewal."""
+    renew_until(history_file, set_time, "a", 300)
+    assert history_file.length == 3 + 5
+
+
+@pytest.mark.parametrize(
+    ("led_s", "resumed_s", "durations_s"),
+    [(170, 175, [175]), (170, 3000, [0, 120]), (0, 3000, [3000])],
+    ids=["quick restart", "long downtime", "older agent that saved no duration"],
+)
+async def test_resumed_term_is_split_only_after_a_long_downtime(
+    history_file, tmp_path, set_time, led_s, resumed_s, durations_s
+):
+    """Both entries are saved. The first one's end is not published: it would end the term elsewhere."""
+    renew_until(history_file, set_time, "a", led_s)
+    history_file.close()
+    now, second_file = set_time(resumed_s), LeadershipHistoryFile(tmp_path)
+    resumed = LeadershipHistory(second_file, "a", "prod")
+    resumed.record_resumption("default", 5, now, lease_ms=10_000)
+    assert [view.lasted_ms // 1000 for view in resumed.leaderships(now)] == durations_s
+    assert resumed.own_ends() == ()
+    second_file.close()
+    assert causes(load_history(tmp_path).leaderships(now)) == causes(resumed.leaderships(now))
+
+
 async def test_leaderless_gap_is_unknown_if_agent_restarted_during_it(recorded, history_file, tmp_path):
     """The agent sees the next leader only after the restart, not when that leadership began."""
     recorded.record_start("default", 5, "a", 0)
@@ -161,6 +229,10 @@ async def test_leadership_marked_unseen_continues_when_observed_again(recorded, 
     recorded.record_holder("default", None, 9 * SECOND, BLIND)
     assert causes(recorded.leaderships(9 * SECOND)) == [(5, "b", "unseen")]
     assert not recorded.record_holder("default", held("b", 5), 10 * SECOND, BLIND)
+    assert causes(recorded.leaderships(10 * SECOND)) == [(5, "b", "unseen")]
+    assert not recorded.record_holder(
+        "default", held("b", 5), 11 * SECOND, LeaseRenewalObservation(11 * SECOND)
+    )
     (view,) = recorded.leaderships(11 * SECOND)
     assert (view.ended, view.cause, view.reason, view.lasted_ms) == ("", "", "", 11_000)
     history_file.close()
