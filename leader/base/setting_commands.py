@@ -9,6 +9,11 @@ def add_job_user_command(user: str) -> str:
     return f"leader config set jobs.users --add {format_list_arguments([user])}"
 
 
+def observe_election_advice(election: str) -> str:
+    """Say how to add an election to the nodes that lack it, without letting them run its jobs."""
+    return f"add it there with priority = 0: leader config set elections.{election}.priority 0"
+
+
 def enable_output_advice(keys: Sequence[str], *, is_replica: bool) -> str:
     """Say how to turn on `jobs.keep_output` or `jobs.log_output`. A replica has variables for them."""
     if is_replica:

@@ -108,7 +108,11 @@ def check_files(
     """
     jobs: JobIndex = {}
     definitions: list[JobDefinition] = []
-    host = replace(host, flock_lines=list(find_flock_lines(files)))
+    host = replace(
+        host,
+        flock_lines=list(find_flock_lines(files)),
+        nodes_without_election=lambda election: cluster.nodes_without_election.get(election, ()),
+    )
     privileged = [file for file in files if is_privileged(file.name, host)]
     others = [file for file in files if not is_privileged(file.name, host)]
     for group, index, max_cpu_s, timeout_s in (

@@ -36,7 +36,7 @@ from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.job_lines import cron_root
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import CONFIGURATION_SKIPPED, CONFIGURED_ELSEWHERE, check_values
-from leader.doctor.cron_chain_rules import ClusterJobFacts
+from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts
 from leader.doctor.inventory import check_command_differences, check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
 from leader.doctor.probe_factory import make_probes
@@ -263,12 +263,14 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     if loaded is not None and sys.stderr.isatty():
         seconds = math.ceil(loaded.quorum.held_lease_ms * WATCHED_LEASES / 1000)
         print(f"Watching the Redis servers and the other nodes for {seconds} s …", file=sys.stderr)
-    findings, cluster_facts, older = (
-        asyncio.run(check_cluster(loaded, timeout_ms)) if loaded else ([], [], {})
+    findings, cluster_facts, job_facts = (
+        asyncio.run(check_cluster(loaded, timeout_ms)) if loaded else ([], [], NO_CLUSTER)
     )
     checked = [*cluster_facts, "the agent", "this machine", *checked]
     check = check_crontabs if crontabs else check_installed_crontabs
-    found += check(paths, loaded, socket, ClusterJobFacts(_fetch_job_names(agent) if paths else None, older))
+    found += check(
+        paths, loaded, socket, replace(job_facts, job_names=_fetch_job_names(agent) if paths else None)
+    )
     found += findings
     agent_facts, verdict = collect_agent_facts(agent)
     of_inventories, safeguards = [], None
@@ -382,10 +384,10 @@ def _note(note: str) -> DoctorFinding:
 
 async def check_cluster(
     config: Config, timeout_ms: int
-) -> tuple[list[DoctorFinding], list[str], dict[str, list[str]]]:
+) -> tuple[list[DoctorFinding], list[str], ClusterJobFacts]:
     """Check the Redis servers and the other nodes.
 
-    Return the findings, a summary of the checks, and each election's candidates that lack the job controls.
+    Return the findings, a summary of the checks, and what the crontab rules need to know about the nodes.
     """
     probes = make_probes(config)
     results = await asyncio.gather(*(probe.examine(timeout_ms * MILLISECOND_NS) for probe in probes))
@@ -405,7 +407,11 @@ async def check_cluster(
         f"other nodes: {', '.join(others) or 'none'}",
     ]
     findings = [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)]
-    return findings, checked, nodes.candidates_without_job_controls(cluster_facts)
+    job_facts = ClusterJobFacts(
+        older_candidates=nodes.candidates_without_job_controls(cluster_facts),
+        nodes_without_election=nodes.nodes_without_election(cluster_facts),
+    )
+    return findings, checked, job_facts
 
 
 def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -> nodes.ClusterDiagnosticData:

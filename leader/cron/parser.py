@@ -5,7 +5,7 @@ This module does no I/O: facts about the machine come from a `CronHostEnvironmen
 
 import os
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -116,6 +116,8 @@ class CronHostEnvironment:
     """Whether `check_syntax` may be given the text of that user's own crontab."""
     keeps_output: bool = False
     """Whether `[jobs] keep_output` is set."""
+    nodes_without_election: Callable[[str], Sequence[str]] = lambda _election: ()
+    """The nodes that lack an election, if another node is known to be a candidate in it."""
     socket: str = ""
     """The socket of this machine's agent, if exactly one is running."""
     sh_is_dash: bool = True

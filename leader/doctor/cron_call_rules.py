@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
-from leader.base.setting_commands import add_job_user_command
+from leader.base.setting_commands import add_job_user_command, observe_election_advice
 from leader.base.shell_parser import ShellToken, SourceMappedText, TextEdit
 from leader.cron.guard_coverage import IncompleteCrontabGuard
 from leader.cron.guarded_lines import (
@@ -358,10 +358,17 @@ def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if line.job and not line.job.error:
             requested.append((ONCE_SHELL, line.job.values["--election"]))
         for program, election in requested:
-            if election not in crontab.elections and not set("$`") & set(election):
+            if election in crontab.elections or set("$`") & set(election):
+                continue
+            if nodes := crontab.host.nodes_without_election(election):
+                # The job runs on the other nodes, and naming another election would move it.
+                summary = f"the election {election!r} is not configured on {', '.join(nodes)}"
+                impact = f"{program} exits 2 there, and only the nodes that have the election run the job"
+                remedy = observe_election_advice(election)
+            else:
                 summary, impact = f"there is no election {election!r}", f"{program} exits 2 on every node"
                 remedy = f"use one of these instead: {', '.join(sorted(crontab.elections))}"
-                yield CrontabProblem(CRITICAL, "crontab-election", line.entry.number, summary, impact, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-election", line.entry.number, summary, impact, remedy)
 
 
 def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -42,6 +42,8 @@ class ClusterJobFacts:
     """The jobs on all nodes that record results, including those that only a timer or the library starts."""
     older_candidates: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """By election, the nodes that can lead it but lack the job controls."""
+    nodes_without_election: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The nodes that lack each election which another node can lead, and this one does not have."""
 
 
 NO_CLUSTER = ClusterJobFacts()

@@ -88,6 +88,16 @@ def candidates_without_job_controls(facts: ClusterDiagnosticData) -> dict[str, l
     return candidates
 
 
+def nodes_without_election(facts: ClusterDiagnosticData) -> dict[str, list[str]]:
+    """Return the nodes that lack each election which another live node can lead, and this one lacks."""
+    others = {node: each.entry.priorities for node, each in facts.live().items() if node != facts.node}
+    elections = {name for priorities in others.values() for name, priority in priorities.items() if priority}
+    return {
+        election: sorted([facts.node, *(node for node in others if election not in others[node])])
+        for election in elections.difference(facts.elections)
+    }
+
+
 def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
     """Return the problems found among the cluster's nodes, such as mismatched settings or clock skew."""
     findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()

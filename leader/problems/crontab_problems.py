@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from leader.base.plurals import format_count
+from leader.base.setting_commands import observe_election_advice
 from leader.model.cluster_state import ClusterState
 from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN, USER_REFUSED, CrontabIssue
 from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
@@ -17,9 +18,10 @@ from leader.problems.model import BROKEN_FILE_DETAILS, REFUSAL_CODES, Problem, l
 MAX_SUBJECT_CHARS = 200
 MAX_NAMED_JOBS = 10
 """`leader jobs` shows the others."""
+UNKNOWN_ELECTION = "crontab-election"
 DESCRIPTIONS: Mapping[str, str] = {
     "crontab-character": "a pasted character breaks a crontab line",
-    "crontab-election": "a crontab line names an unknown election",
+    UNKNOWN_ELECTION: "a crontab line names an unknown election",
     "crontab-encoding": "a crontab has the wrong encoding or line endings",
     "crontab-every-node": "a line that is meant for every node is guarded",
     "crontab-forced": "--force switches a crontab line's guard off",
@@ -64,7 +66,7 @@ CONSEQUENCES: Mapping[str, str] = {
     **dict.fromkeys(
         (
             *REFUSAL_CODES,
-            "crontab-election",
+            UNKNOWN_ELECTION,
             "crontab-never",
             "crontab-not-found",
             "crontab-shell",
@@ -107,7 +109,10 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
     file_faults = _file_faults(state)
     yield from (fault.problem for fault in file_faults.values())
     reported: set[tuple[str, ...]] = set()
+    missing = _missing_elections(state)
     for finding, nodes in findings.items():
+        if finding.code == UNKNOWN_ELECTION and _subject(finding) in missing:
+            continue
         # One problem covers all such lines of a file. But `leader jobs` finds refused jobs by their line.
         key = (finding.code, finding.location if finding.code in REFUSAL_CODES else finding.file, *nodes)
         if key in reported or _subject(finding) in file_faults:
@@ -120,11 +125,12 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
                 f"{list_names(sorted(jobs))} cannot start on {list_names(nodes)}: a crontab line is refused"
             )
         yield _problem(finding, message, nodes)
+    yield from (fault.problem for fault in missing.values())
 
 
 def describe_crontab_consequence(state: ClusterState, problem: Problem) -> str:
     """Summarize a problem of kind `crontab` or `user-refused` in a few words, its consequence first."""
-    if fault := _file_faults(state).get(problem.subject):
+    if fault := (_file_faults(state) | _missing_elections(state)).get(problem.subject):
         return fault.summary
     code, _, file = problem.subject.partition(" ")
     consequence = CONSEQUENCES.get(code, "jobs in {file} may not run as intended").format(file=file)
@@ -202,6 +208,50 @@ def _second_shell(state: ClusterState, cause: CrontabIssue, nodes: Sequence[Node
     variant = ProblemVariant.RUNS_UNGUARDED if was_due else ProblemVariant.JOBS_UNGUARDED
     problem = _problem(cause, fault, names, f"{running}: {_list_jobs(jobs)}", variant)
     return _FileFault(problem, f"{running}: second SHELL= in {cause.file}")
+
+
+def _missing_elections(state: ClusterState) -> dict[str, _FileFault]:
+    """Return a fault for each file whose unknown elections exist on other nodes, by its problem's subject.
+
+    The jobs run on those nodes, so "cannot start" would be false. A finding does not name its election, but
+    a node that has the election lists the file's lines. A file is left out if any of its findings has no
+    such explanation, as when a line with a misspelt election is reported by every node.
+    """
+    by_subject: dict[str, dict[CrontabIssue, list[str]]] = {}
+    for node in state.live_inventories:
+        for finding in node.inventory.findings if node.inventory else ():
+            if finding.code == UNKNOWN_ELECTION:
+                by_subject.setdefault(_subject(finding), {}).setdefault(finding, []).append(node.node)
+    faults = {}
+    for subject, findings in by_subject.items():
+        elections = [_election_elsewhere(state, finding, nodes) for finding, nodes in findings.items()]
+        if all(elections):
+            election = elections[0]
+            affected = [
+                nodes for each, nodes in zip(elections, findings.values(), strict=True) if each == election
+            ]
+            lacking, first = sorted(set().union(*affected)), next(iter(findings))
+            fault = f"the election {election} is not configured on {list_names(lacking)}"
+            problem = _problem(first, fault, lacking, observe_election_advice(election))
+            faults[subject] = _FileFault(problem, f"{fault}, but {first.file} uses it")
+    return faults
+
+
+def _election_elsewhere(state: ClusterState, finding: CrontabIssue, nodes: Sequence[str]) -> str:
+    """Return an election that `nodes` lack, and in which another node runs the finding's file, or ""."""
+    priorities = {node.name: node.priority for node in state.view.nodes}
+    known = {election for node in nodes for election in priorities.get(node, ())}
+    lines = [
+        line
+        for node in state.live_inventories
+        if node.inventory and node.node not in nodes
+        for line in node.inventory.lines
+        if line.file == finding.file
+        and line.election not in known
+        and priorities.get(node.node, {}).get(line.election)
+    ]
+    # The line numbers may differ between the nodes.
+    return min(lines, key=lambda line: abs(line.number - finding.number)).election if lines else ""
 
 
 def _nodes_with(state: ClusterState, cause: CrontabIssue) -> list[str]:

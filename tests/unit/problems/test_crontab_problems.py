@@ -47,6 +47,31 @@ def test_finding_is_described_in_words_once_for_each_file() -> None:
     assert problems_for(*findings) == [("on a, b, a job's user is not in [jobs] users", "/etc/cron.d/app:3")]
 
 
+@pytest.mark.parametrize(
+    ("priority", "numbers_on_a", "numbers_on_b", "can_start"),
+    [(100, [], [2], True), (100, [], [7], True), (0, [], [2], False), (100, [3], [2, 3], False)],
+    ids=["same line", "other line number", "a only observes", "another line has a typo"],
+)
+def test_unknown_election_stops_no_job_if_another_node_can_lead_it(
+    priority, numbers_on_a, numbers_on_b, can_start
+) -> None:
+    """Only a has the election db, which line 2 of its file uses."""
+    state = cluster_with_file(DAILY).state("a")
+    line = replace(state.inventories["a"].inventory.lines[0], election="db", number=2)
+    inventories = {}
+    for name, numbers, lines in (("a", numbers_on_a, (line,)), ("b", numbers_on_b, ())):
+        node = state.inventories[name]
+        findings = tuple(CrontabIssue("crontab-election", FILE, number) for number in numbers)
+        inventories[name] = replace(node, inventory=replace(node.inventory, lines=lines, findings=findings))
+    a, *others = state.view.nodes
+    nodes = (replace(a, priority={**a.priority, "db": priority}), *others)
+    state = replace(state, inventories=inventories, view=replace(state.view, nodes=nodes))
+    problem, *_ = (problem for problem in find_problems(state) if problem.kind == "crontab")
+    assert problem.key == ("crontab", "", "", "", f"crontab-election {FILE}")
+    assert ("db is not configured on b" in problem.message) == can_start
+    assert ("cannot start" not in describe_crontab_consequence(state, problem)) == can_start
+
+
 def test_unknown_finding_is_reported_by_its_code() -> None:
     """It comes from a newer node."""
     assert problems_for(CrontabIssue("crontab-new", "/etc/crontab")) == [
