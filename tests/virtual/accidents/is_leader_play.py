@@ -7,7 +7,8 @@
 3. After the repair, every node warns about each job that has lost a run, with a report since its last loss.
 4. After the repair, jobs start again, and `leader job clear` makes the verdict OK.
 
-The only exception is a hung cron.
+The only exception is a hung cron. While a line is installed nowhere, its job is retired, and rule 2 does not
+apply. If the line returns, its runs were lost after all, and rule 3 demands their report.
 """
 
 from collections import Counter
@@ -66,6 +67,9 @@ class IsLeaderCluster:
 
     def false_oks(self) -> Iterator[Violation]:
         """Yield the current violations of rule 2."""
+        now_ms = self._cluster.wall_ms()
+        if self.faults.affects_all(Fault.NO_CRONTAB, now_ms, now_ms):
+            return
         if any(self.lost_runs(program, MISSED_DELAY_MS) for program in PERIOD_MINUTES):
             for machine in self._cluster.machines:
                 if machine.is_agent_responsive and machine.run("leader health").result == 0:
