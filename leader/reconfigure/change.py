@@ -81,7 +81,6 @@ class QuorumChangeExecutor:
         """
         plan = self._plan
         self._warn_about_lease()
-        preflight.check_urls_are_supported(plan.joint, forget)
         machines = self._inspect(self._machines, plan.joint)
         preflight.check_local_file(plan, machines[0])
         state = read_cluster_state(plan.joint.config)

@@ -3,13 +3,11 @@
 from collections.abc import Sequence
 
 from leader.base.immutable import immutable
-from leader.config.address import UNVERIFIED_TLS_OPTION
 from leader.election.configuration import quorum_voters
 from leader.election.rules.calls import QuorumCompatibilityKey, run_id_of
 from leader.election.rules.reload_policy import restore_command
 from leader.errors import Refused
-from leader.membership.entry import UNVERIFIED_TLS
-from leader.reconfigure.cluster_state import NodeAndRedisSnapshot, read_cluster_state
+from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.setup import files
@@ -46,18 +44,6 @@ def join_files(file: ParsedConfigFile) -> files.SetupFiles:
     """Return the configuration and secret files that a new machine needs to join the cluster in `file`."""
     shared = shared_files()
     return {**shared, files.CONFIGURATION: write_step(shared[files.CONFIGURATION], file.step)}
-
-
-def check_urls_are_supported(file: ParsedConfigFile, forget: Sequence[str]) -> None:
-    """Check that all registered nodes, except those to `forget`, can parse the URLs in `file`.
-
-    A node of 0.7 could never follow the change, which would then remain unfinished.
-    """
-    if all(server.verifies_certificate for server in file.config.quorum.all_instances):
-        return
-    for node, (_, entry) in sorted(read_cluster_state(file.config).registry.nodes().items()):
-        if UNVERIFIED_TLS not in entry.features and node not in forget:
-            raise Refused(f"node {node} does not know {UNVERIFIED_TLS_OPTION}: upgrade it to 0.8 first")
 
 
 def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> HostWithPreflightReport:

@@ -7,7 +7,6 @@ import pytest
 from leader.catch_up.data_epochs import read_data_epoch
 from leader.election.rules.calls import ObserveLease
 from leader.redis_client.problems import RedisRefusalError, RedisRequestError
-from tests.e2e.released import shared_release
 from tests.integration.instances_on_servers import TIMEOUT_NS, admin, lease_client, servers
 from tests.integration.test_instances_jobs import ask, claim
 from tests.integration.test_quorum_command import assert_refused, run
@@ -58,25 +57,15 @@ async def test_ssl_cert_reqs_applies_only_to_its_own_url(untrusted_url):
 
 @pytest.mark.timing
 @pytest.mark.timeout(300)
-def test_quorum_change_with_ssl_cert_reqs_is_refused_until_version_0_7_is_upgraded(
-    untrusted_url, tmp_path_factory
-):
-    """Without --ssh, this node would otherwise begin a change that the other cannot follow."""
+def test_quorum_change_moves_all_nodes_to_a_url_with_ssl_cert_reqs(untrusted_url):
+    """The option alone is no change of the servers, so removing it is refused."""
     with quorum_of(1, transport="tcp") as old, short_directory() as directory:
         cluster = Cluster(directory, Settings(old.urls), "ab")
         a, b = cluster.nodes.values()
         connect_by_fake_ssh(a, b)
-        b.program = shared_release(tmp_path_factory, "1c90e960").command
         with cluster:
             cluster.wait_for_leader()
-            change = ("--set", untrusted_url + OPTION)
-            for options in (change, (*change, "--ssh", "b")):
-                assert_refused(a, "node b does not know ssl_cert_reqs=none", *options)
-
-            b.stop()
-            b.program = a.program
-            b.start()
-            result = run(a, "quorum", *change, "--ssh", "b")
+            result = run(a, "quorum", "--set", untrusted_url + OPTION, "--ssh", "b")
             assert result.code == 0, result
             assert untrusted_url + OPTION in b.config.read_text()
             cluster.wait_for_leader()
