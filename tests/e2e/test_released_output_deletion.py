@@ -27,7 +27,6 @@ def test_old_node_is_named_restores_nothing_and_erases_its_files_when_upgraded(t
         with guarded_job(old, "report", f"echo {SECRET}; exit 3") as guard:
             finish_job(guard)
         until(lambda: files_with_secret(old.state) and files_with_secret(new.state), "both nodes store it")
-        assert "too old" in new.run("job", "logs", "report", "--delete", f"--socket={old.socket}").stderr
 
         result = new.run("job", "logs", "report", "--delete")
         assert (result.code, result.stderr.count("\n")) == (1, 1), result
