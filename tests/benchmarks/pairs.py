@@ -3,8 +3,11 @@
 import random
 from collections.abc import Callable, Sequence
 from statistics import quantiles
+from typing import TypeVar
 
 from tests.benchmarks.rows import Figure
+
+T = TypeVar("T")
 
 RESAMPLES = 1000
 Pairs = Sequence[tuple[float, float]]
@@ -25,9 +28,12 @@ def ratio_figures(
         new, old = zip(*sample, strict=True)
         return average(new) / average(old)
 
-    low, *_, high = quantiles((ratio(random.choices(pairs, k=len(pairs))) for _ in range(RESAMPLES)), n=20)
-    return (
-        Figure("time ratio", ratio(pairs), unit, most=max_ratio),
-        Figure("ratio at least", low, unit),
-        Figure("ratio at most", high, unit),
-    )
+    return (Figure("time ratio", ratio(pairs), unit, most=max_ratio), *interval_figures(pairs, ratio, unit))
+
+
+def interval_figures(
+    rounds: Sequence[T], ratio: Callable[[Sequence[T]], float], unit: str
+) -> tuple[Figure, Figure]:
+    """Return the 90 % confidence interval of a ratio, from resampling the rounds."""
+    low, *_, high = quantiles((ratio(random.choices(rounds, k=len(rounds))) for _ in range(RESAMPLES)), n=20)
+    return Figure("ratio at least", low, unit), Figure("ratio at most", high, unit)

@@ -2,8 +2,8 @@
 
     python -m tests.benchmarks.previous_release [--quick]
 
-Both versions are installed from wheels. Each has two agents on three servers of its own, and they take turns.
-Goal: neither command is slower, within 10 % for noise. Needs the git history.
+Both versions are installed from wheels. Each has two agents with a crontab on three servers of its own, and
+they take turns. Goals: `is-leader` takes at most 5 % longer, and `leader-once` 10 %. Needs the git history.
 """
 
 import argparse
@@ -24,13 +24,18 @@ from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
 from leader.model.runs import MAX_STORED_RUNS
 from tests.benchmarks.meter import cpu_ns
+from tests.benchmarks.pairs import interval_figures
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install
 from tests.e2e.released import PREVIOUS_RELEASE, Release, install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import run_job
 
 MAX_RATIO = 1.1
+MAX_IS_LEADER_RATIO = 1.05
+CRONTAB = "".join(f"* * * * * root leader is-leader && /srv/job-{number}\n" for number in range(20))
+"""The agents scan and watch these lines, but no cron starts them."""
 PAUSE_S = 0.1
 """Two pauses let an agent finish its background work before its next job, as it does under cron."""
 
@@ -53,11 +58,16 @@ def main() -> int:
     rounds = 15 if parser.parse_args().quick else 30
     with ExitStack() as stack:
         versions = install_versions(stack.enter_context(short_directory()))
-        clusters = [create_cluster(stack, release) for release in versions]
+        clusters = [create_cluster(stack, release, crontab=CRONTAB) for release in versions]
         leaders = [cluster.settle() for cluster in clusters]
         followers = [cluster.others(node)[0] for cluster, node in zip(clusters, leaders, strict=True)]
-        compare("`is-leader` on the leader", partial(measure_is_leader, 0), leaders, 3 * rounds)
-        compare("`is-leader` on a follower", partial(measure_is_leader, 1), followers, rounds)
+        for node in (*leaders, *followers):
+            assert len(inventory_of(node)["lines"]) == len(CRONTAB.splitlines())
+        for case, expected_code, nodes, count in (
+            ("`is-leader` on the leader", 0, leaders, 100 * rounds),
+            ("`is-leader` on a follower", 1, followers, 20 * rounds),
+        ):
+            compare(case, partial(measure_is_leader, expected_code), nodes, count, MAX_IS_LEADER_RATIO)
         compare("`leader-once`, first run of a job", measure_first_run, leaders, rounds)
         for node in leaders * MAX_STORED_RUNS:
             run_job(node, "repeated")
@@ -78,7 +88,7 @@ def install_checkout(directory: Path) -> Release:
     return version
 
 
-def create_cluster(stack: ExitStack, release: Release, more: str = "") -> Cluster:
+def create_cluster(stack: ExitStack, release: Release, more: str = "", crontab: str = "") -> Cluster:
     """Start servers, and two agents of one version. `more` extends their configuration."""
     quorum = stack.enter_context(quorum_of(3))
     cluster = Cluster(
@@ -86,6 +96,10 @@ def create_cluster(stack: ExitStack, release: Release, more: str = "") -> Cluste
     )
     for node in cluster.nodes.values():
         node.program = release.command
+        if crontab:
+            tree = CrontabTree(node.directory / "root")
+            tree.write(f"LEADER_SOCKET={node.socket}\n{crontab}")
+            node.environment["LEADER_CRON_ROOT"] = str(tree.root)
     return stack.enter_context(cluster)
 
 
@@ -101,9 +115,11 @@ def compare(
     """Measure a node and the baseline's node in turns, and report the medians."""
     orders = [(-1) ** number for number in range(rounds)]  # neither version always goes first
     pairs = [[measure(node) for node in nodes[::order]][::order] for order in orders]
+    ratios = [new.wall_s / old.wall_s for new, old in pairs]
     figures = (
         Figure("time", median(new.wall_s for new, _ in pairs) * 1000, "ms"),
-        Figure("time ratio", median(new.wall_s / old.wall_s for new, old in pairs), "times", most=max_ratio),
+        Figure("time ratio", median(ratios), "times", most=max_ratio),
+        *interval_figures(ratios, median, "times"),
         Figure("CPU ratio", median(new.cpu_s / old.cpu_s for new, old in pairs), "times"),
     )
     report_row(case, OWN, figures, f"medians of {rounds} rounds; against {baseline}")
