@@ -108,9 +108,7 @@ PLAN: tuple[Group, ...] = (
     (Step("job_controls", "", (), (), 3.0, 3.0),),
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
-    (Step("ticks", "", (), ("--ticks", "12"), 6.6, 1.3),),
-    (Step("ticks", "server down", ("--ticks", "60", "--server-down"), None, 3.4),),
-    (Step("ticks", "cron", ("--cron", "15"), None, 11.0),),
+    (Step("ticks", "", (), ("--clusters", "3", "--fault", "killed for 20 s"), 18.0, 3.5),),
 )
 
 STEPS = tuple(step for group in PLAN for step in group)

@@ -34,6 +34,9 @@ ONE_LOCK = "200 wait for one lock"
 LOCK_ON_TWO_NODES = "200 wait for one lock, on two nodes"
 MANY_LOCKS = "200 wait for 200 locks that another node frees together"
 ONE_PARENT = "200 wait for one parent on another node"
+ONCE_LOSSES = "Missed or repeated under `leader-once`, in faults that leave a majority"
+PLANNED_LOSSES = "Missed or repeated under `is-leader`, in planned hand-overs"
+UNREPORTED_MISSES = "Missed under either guard, and not reported"
 
 COMPARISONS = (
     PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
@@ -80,6 +83,7 @@ OTHERS = (
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
     PublishedRow("Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed")),
     *(PublishedRow(case, "package", case, ("time",)) for case in PACKAGED_GUARDS),
+    *(PublishedRow(case, "ticks", case) for case in (ONCE_LOSSES, PLANNED_LOSSES, UNREPORTED_MISSES)),
     PublishedRow(
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
     ),

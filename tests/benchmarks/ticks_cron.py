@@ -1,154 +1,158 @@
-"""The rows of `ticks.py --cron`: faults whose effect depends on a real cron daemon and real crontabs.
+"""The clusters of `ticks.py`, with real cron daemons and real crontabs.
 
 Every run is a real minute with a fault of its own, so several clusters run side by side, their minutes
 staggered. The faults of one kind are spread evenly over their period.
+
+Each minute has its own job under each guard. A warning names only the job, and lasts an hour. So with one
+job for all minutes, the warning about 6:01 would also pass for a report of a run lost at 6:02.
 """
 
+import json
 import shutil
-import signal
-import sys
 import threading
+import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from itertools import permutations
 
-from tests.support.agents import term_of
+from leader.api.transport import send_request
+from leader.base.clock import now_ns
+from leader.base.durations import MINUTE_NS
+from leader.problems.verdict import NagiosCheckSeverity
+from tests.benchmarks.rows import print_progress
+from tests.benchmarks.ticks_faults import FINAL_FAULTS, LOCK_SERVER, NO_FAULT, CronFault, FaultTarget
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster
-from tests.support.polling import until
+from tests.support.inventories import inventory_of
 
-GUARDS = ("once", "is-leader", "set-nx")
-CRONTAB = """\
-* * * * * root leader once job -- record once
-* * * * * root leader is-leader && record is-leader
-* * * * * root {redis_cli} -s {socket} SET cron:job 1 NX PX 30000 | grep -q OK && record set-nx
-0 0 29 2 * root leader once backup -- sleep 45
-"""
-"""It lists the drain's long job, because a leader that ran unlisted jobs stays when its cron fails."""
+ONCE, IS_LEADER, LOCK = GUARDS = ("once", "is-leader", "set-nx")
+LOCK_COMMAND = "{redis_cli} -s {socket} SET cron:{job} 1 NX PX 30000 | grep -q OK"
+LONG_JOB_LINE = "0 0 29 2 * root leader once backup -- sleep 45"
+"""The drain's job. It is listed because a leader that ran unlisted jobs stays when its cron fails."""
 SKEWS_S = list(permutations((-1, 0, 1)))
 STARTING = threading.Semaphore(3)
 """Limits the load, most of which is the start of the agents."""
-REPAIR_AT_S = 28
-"""When a fault ends, in seconds after the minute."""
+SPARE_MINUTES = 12
+"""The crontab has lines for so many more minutes than faults. Lines for a whole hour would slow the scans."""
+REPORTS_AT_S = 40
+"""When the reports are read, in seconds after the last minute. A failover and its report take up to 30 s."""
 
 
 @dataclass(frozen=True, slots=True)
-class CronFault:
-    """A fault of the leader, which begins within `period_s` around the minute."""
+class RunOutcome:
+    """What became of one scheduled run under one guard."""
 
-    name: str
-    apply: Callable[[CronNode], AbstractContextManager[None]]
-    period_s: tuple[float, float] = (-4, 4)
-    runs_per_cluster: int = 1
-    is_planned: bool = False
-
-
-@contextmanager
-def stop(node: CronNode) -> Iterator[None]:
-    """Stop the agent, and start it again once it has exited."""
-    node.signal(signal.SIGTERM)
-    assert node.wait() == 0
-    node.start(wait=False)
-    yield
-    until(node.answers, f"{node} is back")
+    fault: CronFault
+    guard: str
+    starts: int
+    is_reported: bool
+    """Whether its job was among the problems of `leader health` on every node."""
 
 
-@contextmanager
-def step_down(node: CronNode, *, force: bool = False) -> Iterator[None]:
-    """Step down."""
-    node.client().step_down(force=force)
-    yield
-
-
-@contextmanager
-def drain(node: CronNode) -> Iterator[None]:
-    """Drain during a job that lasts until after the waiting callers of `once` would have given up."""
-    job = node.begin("once", "backup", "--", "sleep", "45")
-    until(lambda: "job backup" in node.client(5).work(), "the long job runs")
-    node.client().step_down(drain=True)
-    assert job.wait() == 0
-    yield
-
-
-@contextmanager
-def kill_cron(node: CronNode) -> Iterator[None]:
-    """Kill the cron daemon."""
-    node.stop_cron()
-    yield
-    node.start_cron()
-
-
-@contextmanager
-def remove_crontab(node: CronNode) -> Iterator[None]:
-    """Remove the crontab."""
-    text = node.shell("cat /etc/cron.d/jobs").output
-    node.remove_crontab()
-    yield
-    node.write_crontab(text)
-
-
-FAULTS = (
-    CronFault("`step-down --drain` during a job of 45 s", drain, (-10, -5), is_planned=True),
-    CronFault("SIGTERM of the leader's agent", stop, runs_per_cluster=2, is_planned=True),
-    CronFault("`step-down`", step_down, runs_per_cluster=2, is_planned=True),
-    CronFault("`step-down --force`, which does not wait", partial(step_down, force=True)),
-    CronFault("the leader's cron dies, up to 30 s before", kill_cron, (-30, 0)),
-    CronFault("the leader's crontab is removed, up to 30 s before", remove_crontab, (-30, 0)),
-)
-
-Outcome = tuple[CronFault, dict[str, int]]
-"""A fault, and how often each guard's job started in its minute."""
-
-
-def measure(clusters: int, faults: tuple[CronFault, ...] = FAULTS) -> list[Outcome]:
+def measure(clusters: int, faults: Sequence[CronFault]) -> list[RunOutcome]:
     """Apply every fault in each of several clusters."""
     with ThreadPoolExecutor(clusters) as pool:
         results = pool.map(partial(_run_cluster, faults, clusters), range(clusters))
         return [outcome for outcomes in results for outcome in outcomes]
 
 
-def _run_cluster(faults: tuple[CronFault, ...], clusters: int, index: int) -> list[Outcome]:
+def _run_cluster(faults: Sequence[CronFault], clusters: int, index: int) -> list[RunOutcome]:
     with ExitStack() as stack:
         with STARTING:
             cluster = stack.enter_context(cron_cluster(lease="10s"))
-            socket = cluster.settings.urls[0].removeprefix("unix://").partition("?")[0]
+            scheduled = range(cluster.next_minute(), cluster.next_minute() + len(faults) + SPARE_MINUTES)
             for node in cluster.nodes.values():
-                node.write_crontab(CRONTAB.format(redis_cli=shutil.which("redis-cli"), socket=socket))
+                node.write_crontab(_crontab(scheduled, cluster.settings.urls[LOCK_SERVER]))
             skews_s = dict(zip(cluster.nodes, SKEWS_S[index % len(SKEWS_S)], strict=True))
             cluster.start((index * MINUTE_S / clusters - cluster.time()) % MINUTE_S, skews_s)
             for node in cluster.nodes.values():
                 node.wait_for_log("crontabs scanned")
-        outcomes = []
-        # A restart takes the most CPU time, so the clusters have theirs in different minutes.
-        planned = deque(fault for fault in faults if fault.is_planned)
-        planned.rotate(index)
-        for fault in (*planned, *(fault for fault in faults if not fault.is_planned)):
+        reordered = deque(fault for fault in faults if fault not in FINAL_FAULTS)
+        reordered.rotate(index)
+        faults_by_minute = {}
+        for fault in (*reordered, *(fault for fault in faults if fault in FINAL_FAULTS)):
             first_s, last_s = fault.period_s
-            for number in range(fault.runs_per_cluster):
-                share = (number * clusters + index + 0.5) / (fault.runs_per_cluster * clusters)
-                offset_s = first_s + share * (last_s - first_s)
-                try:
-                    minute = _run_fault(cluster, fault, offset_s)
-                except Exception as error:
-                    print(f"{fault.name}: {error!r}\n{cluster.logs()}", file=sys.stderr)
-                    raise
-                starts = {guard: sum(run.minute == minute for run in cluster.runs(guard)) for guard in GUARDS}
-                print(f"{fault.name}, at {offset_s:+.1f} s, skews {skews_s}: {starts}", file=sys.stderr)
-                outcomes.append((fault, starts))
+            offset_s = first_s + (index + 0.5) / clusters * (last_s - first_s)
+            minute = _apply_fault(cluster, fault, offset_s, index)
+            faults_by_minute[minute] = fault
+            print_progress(f"cluster {index}, minute {_cron_minute(minute)} {offset_s:+.1f} s: {fault.name}")
+        minutes = range(min(faults_by_minute), max(faults_by_minute) + 2)
+        assert minutes[-1] in scheduled, "the faults took more minutes than the crontab has lines for"
+        cluster.sleep_until(minutes[-1], REPORTS_AT_S)
+        outcomes = _read_outcomes(cluster, {at: faults_by_minute.get(at, NO_FAULT) for at in minutes}, index)
+        if any(map(_is_unexpected, outcomes)):
+            print_progress(f"cluster {index}, skews {skews_s}:\n{cluster.logs()}")
         return outcomes
 
 
-def _run_fault(cluster: CronCluster, fault: CronFault, offset_s: float) -> int:
+def _crontab(scheduled: range, lock_url: str) -> str:
+    """Return a crontab with one line for each guard and each of these minutes since the epoch."""
+    socket = lock_url.removeprefix("unix://")
+    lock = partial(LOCK_COMMAND.format, redis_cli=shutil.which("redis-cli"), socket=socket)
+    minutes = list(map(_cron_minute, scheduled))
+    lines = [
+        *(f"{at} * * * * root leader is-leader && record {IS_LEADER}-{at}" for at in minutes),
+        *(f"{at} * * * * root {lock(job=at)} && record {LOCK}-{at}" for at in minutes),
+        LONG_JOB_LINE,
+        "SHELL=/usr/bin/leader-once",
+        *(f"{at} * * * * root LEADER_JOB={ONCE}-{at} record {ONCE}-{at}" for at in minutes),
+    ]
+    return "\n".join([*lines, ""])
+
+
+def _cron_minute(minute: int) -> int:
+    """Convert a minute since the epoch to the first field of a crontab line."""
+    return time.localtime(minute * MINUTE_S).tm_min
+
+
+def _apply_fault(cluster: CronCluster, fault: CronFault, offset_s: float, index: int) -> int:
     """Apply a fault at this offset from the next possible minute, and return that minute."""
+    assert cluster.quorum is not None
+    cluster.settle()
     minute = int((cluster.time() - offset_s) // MINUTE_S) + 1
     cluster.sleep_until(minute, offset_s)
     leader = cluster.nodes[cluster.wait_for_leader().name]
-    term = term_of(leader)
-    with fault.apply(leader):
-        cluster.sleep_until(minute, REPAIR_AT_S)
-        if fault.is_planned:
-            assert term_of(cluster.wait_for_leader()) > term, "the hand-over did not happen"
+    fault.apply(FaultTarget(cluster, cluster.quorum, leader, index % len(cluster.quorum.urls), minute))
+    cluster.sleep_until(minute, 10)  # an early repair must not let the next fault hit the same minute
     return minute
+
+
+def _read_outcomes(cluster: CronCluster, faults: dict[int, CronFault], index: int) -> list[RunOutcome]:
+    """Return the outcome of each guard in each of these minutes, and print the unusual ones."""
+    nodes = list(cluster.nodes.values())
+    reported = set.intersection(*map(_reported_jobs, nodes))
+    lines = inventory_of(nodes[0])["lines"]
+    jobs = {(line["guard"] == IS_LEADER, line["schedule"]): line["job"] for line in lines}
+    outcomes = []
+    for minute, fault in faults.items():
+        at = _cron_minute(minute)
+        for guard in GUARDS:
+            starts = [run.node for run in cluster.runs(f"{guard}-{at}")]
+            is_reported = guard != LOCK and jobs[guard == IS_LEADER, f"{at} * * * *"] in reported
+            outcomes.append(RunOutcome(fault, guard, len(starts), is_reported))
+            if len(starts) != 1 or is_reported:
+                result = f"started on {starts}, {'reported' if is_reported else 'not reported'}"
+                print_progress(f"cluster {index}, minute {at}, {fault.name}: {guard} {result}")
+    return outcomes
+
+
+def _reported_jobs(node: CronNode) -> set[str]:
+    """Return the jobs that `leader health` warns about. Its line names only three, so ask for its list."""
+    health = node.query("health")
+    _, body = send_request(str(node.socket), "/v1/problems", now_ns() + MINUTE_NS)
+    jobs = {problem["job"] for problem in json.loads(body)["problems"] if problem["job"]}
+    if jobs:
+        assert health.code == NagiosCheckSeverity.WARNING, health
+        assert any(job in health.output for job in jobs), health
+    return jobs
+
+
+def _is_unexpected(outcome: RunOutcome) -> bool:
+    """Return whether an outcome needs an explanation from the agents' logs."""
+    if outcome.guard == LOCK or outcome.starts == 1:
+        return False
+    is_avoidable = outcome.fault.keeps_majority if outcome.guard == ONCE else outcome.fault.is_planned
+    return is_avoidable or not outcome.is_reported

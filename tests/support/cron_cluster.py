@@ -231,7 +231,7 @@ class CronCluster(Cluster):
 def cron_cluster(crontab: str = "", names: str = "abc", **settings: Any) -> Iterator[CronCluster]:
     """Yield booted nodes with this file in /etc/cron.d, on three Redis servers. Call `start` next."""
     with (
-        quorum_of(3) as quorum,
+        quorum_of(3, save=True) as quorum,
         short_directory() as directory,
         CronCluster(directory, Settings(quorum.urls, **settings), quorum) as cluster,
     ):

@@ -135,8 +135,9 @@ def give_service_priority(pid: int) -> None:
 
     Otherwise a reload competes with up to twenty busy processes, and can outlast several short leases.
     """
+    own_nice = min(0, os.getpriority(os.PRIO_PROCESS, 0))  # a benchmark may run with a raised priority
     with suppress(PermissionError, ProcessLookupError):  # only root may; the agent may have exited
-        os.setpriority(os.PRIO_PROCESS, pid, SERVICE_NICE)
+        os.setpriority(os.PRIO_PROCESS, pid, own_nice + SERVICE_NICE)
 
 
 @contextmanager

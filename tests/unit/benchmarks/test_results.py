@@ -151,10 +151,13 @@ def test_committed_page_and_chart_match_the_data(tmp_path: Path) -> None:
 
 
 def test_committed_figures_are_complete_and_from_one_machine_and_version() -> None:
-    """Readers compare the rows with each other, so no step may remain from an earlier measurement."""
+    """Readers compare the rows with each other, so no step may remain from an earlier measurement.
+
+    The counts of `ticks` are compared with no time or size, and their page names its own version.
+    """
     runs = load(HERE).runs
     assert {run.step for run in runs if run.is_complete and not run.quick} == {step.slug for step in STEPS}
-    assert len({(run.machine, run.versions) for run in runs}) == 1
+    assert len({(run.machine, run.versions) for run in runs if run.step != "ticks"}) == 1
 
 
 def test_each_result_file_belongs_to_a_planned_step() -> None:

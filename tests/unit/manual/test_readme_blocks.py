@@ -46,14 +46,14 @@ def test_readme_is_short_and_starts_with_the_commands() -> None:
 
 
 def table_totals(page: Path) -> Counter[tuple[int, str]]:
-    """Add up the runs and each guard's missed and repeated runs, over the tables of faults in a page."""
+    """Add up the runs and each guard's losses and reports, over the tables of faults in a page."""
     totals: Counter[tuple[int, str]] = Counter()
     for table in re.findall(r"^\| fault \| runs \|.*\n.*\n((?:\|.*\n)+)", page.read_text(), re.MULTILINE):
         for row in table.splitlines():
             _, runs, *guards = row.strip("|").split("|")
             totals[0, "runs"] += int(runs)
             for column, cell in enumerate(guards, 1):
-                for count, outcome in re.findall(r"(\d+) (missed|twice)", cell):
+                for count, outcome in re.findall(r"(\d+) (missed|twice|reported)", cell):
                     totals[column, outcome] += int(count)
     return totals
 
