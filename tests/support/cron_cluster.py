@@ -56,15 +56,23 @@ class CronNode(Node):
     """A node whose agent, cron daemon and commands run in its own namespaces."""
 
     def __init__(
-        self, name: str, directory: Path, settings: Settings, group: KillOnExitProcessGroup, shim: Path | None
+        self,
+        name: str,
+        directory: Path,
+        settings: Settings,
+        group: KillOnExitProcessGroup,
+        shim: Path | None,
+        *,
+        programs: Path = PROGRAMS,
     ) -> None:
+        """Boot the node. Its crontab lines get the commands in `programs`."""
         super().__init__(name, directory, settings, group)
         root = directory / f"{name}.machine"
-        self.machine = Machine(root, PROGRAMS)
+        self.machine = Machine(root, programs)
         self.clock = WallClock(root / "clock", shim)
         self._cron: Process | None = None
         (root / "environment").write_text("".join(f"{k}={v}\n" for k, v in self.clock.environment.items()))
-        (root / "bin/leader-once").symlink_to(PROGRAMS / "leader-once")
+        (root / "bin/leader-once").symlink_to(programs / "leader-once")
         (root / "bin/record").write_text(f'#!/bin/sh\necho "$1 $(date +%s) {name}" >> {directory}/runs\n')
         (root / "bin/record").chmod(0o755)
         unshare = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -169,9 +177,11 @@ class CronCluster(Cluster):
             node.power_off()
         self.group.close()
 
-    def add(self, name: str, settings: Settings | None = None) -> CronNode:
+    def add(self, name: str, settings: Settings | None = None, programs: Path = PROGRAMS) -> CronNode:
         """Boot another node, without starting its cron or its agent."""
-        node = CronNode(name, self.directory, settings or self.settings, self.group, self._shim)
+        node = CronNode(
+            name, self.directory, settings or self.settings, self.group, self._shim, programs=programs
+        )
         node.clock.set_ahead(self._ahead_s)
         self.nodes[name] = node
         return node
