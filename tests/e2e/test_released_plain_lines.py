@@ -155,7 +155,7 @@ def test_runs_lost_with_a_released_leader_get_one_notification_and_a_warning(pla
     assert new.query("health").code == 1
 
 
-@pytest.mark.parametrize("jobs", [ALL_JOBS], ids="-".join)
+@pytest.mark.parametrize("jobs", [ALL_JOBS, OTHER_USERS_JOBS], ids="-".join)
 def test_runs_lost_with_a_current_leader_are_reported_at_most_once(plain: PlainCluster) -> None:
     """The released node reports only the line that it covers, and runs the others too.
 
@@ -195,20 +195,13 @@ def test_planned_handovers_in_both_directions_lose_and_report_nothing(plain: Pla
 
 
 @pytest.mark.parametrize("jobs", [OTHER_USERS_JOBS], ids="-".join)
-def test_released_leader_hands_over_once_if_all_lines_are_another_users(plain: PlainCluster) -> None:
-    """It counts none of its own lines, but sees that the upgraded node has some.
-
-    The wait outlasts the five minutes after which a fault of a follower's cron would raise an alert.
-    """
-    old, new = plain.old, plain.new
+def test_released_leader_keeps_leading_if_all_lines_are_another_users(plain: PlainCluster) -> None:
+    """It counts none of its own lines, so it must not learn that the upgraded node has some."""
+    old = plain.old
     plain.start(old)
-    first_minute = plain.cluster.next_minute()
-    plain.wait_minutes(1)
-    plain.cluster.sleep_until(plain.cluster.next_minute(), -15)  # so the hand-over is far from a due time
-    plain.join(new)
-    until(new.leads, "the released leader hands over", 2 * MINUTE_S)
-    term = term_of(new)
-    plain.wait_minutes(5 + QUIET_MINUTES)
-    assert (new.leads(), term_of(new)) == (True, term)
+    first_minute, term = plain.cluster.next_minute(), term_of(old)
+    plain.join(plain.new)
+    plain.wait_minutes(1 + QUIET_MINUTES)
+    assert (old.leads(), term_of(old)) == (True, term)
     plain.assert_each_run_started_once(first_minute)
     plain.assert_healthy_and_silent()
