@@ -50,14 +50,14 @@ def test_active_runs_are_unknown_once_an_unsupported_node_returns_during_disable
     """So `--wait` cannot succeed."""
     with node_without(MIN_PEER_FEATURE):
         a, b = start_ranked(cluster, dict.fromkeys("ab", ""))
-        assert "on b would still run the jobs" in a.run("leader job disable --all").output
+        assert "on b may still run the jobs" in a.run("leader job disable --all").output
         b.stop_agent()
         cluster.wait(minutes=1)
         a.output_of("leader job disable --all --wait 1m")
         b.start_agent()
         cluster.wait_for(a.problems)
         status, body = a.request("/v1/all-jobs/active-runs", {})
-    assert (status, "on b would still run the jobs" in str(body)) == (409, True)
+    assert (status, "on b may still run the jobs" in str(body)) == (409, True)
 
 
 def test_stop_is_refused_for_a_run_on_a_node_that_would_ignore_it(cluster):
