@@ -66,13 +66,19 @@ class PromiseChecker:
         return list(due_times_ms(job, self._began_ms, self._cluster.wall_ms() - age_ms))
 
     def jobs_with_lost_runs(self) -> list[str]:
-        """Return the jobs with a run that did not start, or that an alert calls missed or interrupted."""
+        """Return the jobs with a run that did not start, or that an alert calls missed or interrupted.
+
+        The `is-leader` job has a generated name, which is taken from its alert.
+        """
         alerts = "\n".join(sent.text for sent in self._cluster.alerts.received)
         return [
-            job
-            for job in JOBS
-            if re.search(rf"{job} was (missed|interrupted)", alerts)
-            or not set(self.due_runs(job)).issubset(self.starts_by_run(job))
+            *(
+                job
+                for job in JOBS
+                if re.search(rf"{job} was (missed|interrupted)", alerts)
+                or not set(self.due_runs(job)).issubset(self.starts_by_run(job))
+            ),
+            *re.findall(rf"({IS_LEADER_JOB}-\w+) \S+ may not have run", alerts),
         ]
 
     def _is_stopped(self, job: str) -> bool:
