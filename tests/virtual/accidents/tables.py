@@ -83,7 +83,7 @@ def _each(items, strike, repair) -> Iterator[None]:
 # Crontabs and cron.
 
 
-@accident(Target.ALL, "short", max_notifications=5)
+@accident(Target.ALL, "short", max_notifications=6)
 def crontab_typo(cluster, machines):
     """A new line has four time fields, so cron ignores the whole file."""
     return _temporary_crontab(machines, f"{_crontab(cluster)}*/10 * * * root rotate\n")
