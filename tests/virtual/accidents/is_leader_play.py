@@ -109,7 +109,8 @@ def play_is_leader_accident(
         wait_for_inspection(cluster)
         violations += observed.false_oks()
         accidents.continue_due_steps(observed.faults)
-    cluster.wait_until(timing.repair)
+    if cluster.time < timing.repair:  # while nobody leads, each node's `leader health` waits a few seconds
+        cluster.wait_until(timing.repair)
     accidents.repair(observed.faults)
     for _ in range(AFTERMATH_MINUTES):
         wait_for_inspection(cluster)
