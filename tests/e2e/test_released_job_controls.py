@@ -165,7 +165,7 @@ def test_disable_all_is_refused_until_the_unsupported_node_has_stopped(mixed: Mi
     """That node would run its jobs during the migration that follows the command."""
     mixed.start(leader=mixed.new)
     command = "job", "disable", "--all", "--wait=50s"
-    assert_refused(mixed.new.run(*command), "older version of leader on old would still run")
+    assert_refused(mixed.new.run(*command), "older version of leader on old may still run")
     assert call_line(CURRENT_PROGRAMS, mixed.new, "pay") == RAN
     mixed.old.stop()
     until(lambda: mixed.new.run(*command).code == 0, "the jobs are disabled")
