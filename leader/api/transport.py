@@ -250,6 +250,8 @@ def check_query_response(status: int, content: dict[str, Any], socket_path: str)
     """
     if status == NOT_FOUND and "elections" in content:
         raise UnknownElection(str(content["error"]))
+    if status == NOT_FOUND and "matches" not in content:  # the route is unknown, not a job
+        raise RouteUnavailableError(f"the agent at {socket_path} runs an older version: restart it")
     if "error" in content:
         raise RouteUnavailableError(f"the agent at {socket_path} gave no answer: {content['error']}")
     return content

@@ -15,6 +15,7 @@ from tests.support.processes import ProcessResult, run
 REFUSED, USAGE, UNREACHABLE, BAD_CONFIGURATION = 1, 2, 3, 78
 SMTP_GREETING = b"220 mail.example ESMTP\r\n\r\n"
 SERVER_ERROR = b'HTTP/1.1 500 Internal Server Error\r\nContent-Length: 16\r\n\r\n{"error": "why"}'
+UNKNOWN_ROUTE = b'HTTP/1.1 404 Not Found\r\nContent-Length: 36\r\n\r\n{"error": "there is no /v1/verdict"}'
 EMPTY_STATUS = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 
 
@@ -124,8 +125,16 @@ def test_agent_refuses_same_directory_for_runtime_and_state(tmp_path: Path) -> N
         ("status", SMTP_GREETING, "is not a leader agent"),
         ("status", SERVER_ERROR, "gave no answer: why"),
         ("status", EMPTY_STATUS, "runs a different version"),
+        ("status", UNKNOWN_ROUTE, "runs an older version: restart it"),
     ],
-    ids=["is-leader-smtp", "is-leader-500", "status-smtp", "status-500", "status-other-version"],
+    ids=[
+        "is-leader-smtp",
+        "is-leader-500",
+        "status-smtp",
+        "status-500",
+        "status-other-version",
+        "status-404",
+    ],
 )
 def test_unexpected_response_on_the_socket_exits_3(
     tmp_path: Path, command: str, response: bytes, fact: str
