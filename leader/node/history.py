@@ -363,7 +363,7 @@ class LeadershipHistory:
             cause, reason, at = LeadershipEndCause.RELEASED, RELEASED, now
         elif entry.renewed is None and entry.node == self._node:
             reason = DOWN
-        elif blind or entry.renewed is None:
+        elif blind:
             cause, reason, entry.unseen = LeadershipEndCause.UNSEEN, UNSEEN, True
         self.record_end(PublishedLeadershipEndCause(entry.election, entry.term, cause, reason), at)
 

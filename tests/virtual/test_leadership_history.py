@@ -119,6 +119,18 @@ def test_record_of_a_dead_leader_does_not_extend_its_leadership(cluster):
     assert "01:57:50" <= time_of(first["ended"]) <= "01:58:30"
 
 
+def test_lease_that_runs_out_just_after_a_followers_start_is_expired(cluster):
+    """The follower sees no renewal, so the gap is unknown. It does see that nobody releases the lease."""
+    cluster.start(names=TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    follower.agent.kill()
+    leader.agent.kill()
+    follower.start_agent()
+    cluster.wait_for(follower.leads)
+    assert end_causes(follower) == ["expired", ""]
+    assert leaderships(follower)[0]["gap_ms"] is None
+
+
 def test_term_that_is_resumed_after_a_long_downtime_gets_a_second_entry(cluster):
     """No node took over, since the other one is paused. A quick restart adds no entry."""
     cluster.start(names=TWO_NODES)
