@@ -19,7 +19,7 @@ from leader.agent.features import (
 )
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope
-from leader.alerts.event_recorder import EventAlertRecorder
+from leader.alerts.event_recorder import EventAlertRecorder, reported_periods
 from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA, SafeguardService
 from leader.alerts.service import AlertService
@@ -37,16 +37,18 @@ from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.trend_file import JobTrendFile
 from leader.job_history.trend_service import JobTrendService
 from leader.missed_runs.call_queue import UnconfirmedMissQueue
+from leader.missed_runs.is_leader_results import IsLeaderResultCache
 from leader.missed_runs.records import (
     IS_LEADER_LINES_SCHEMA,
     LEASE_CHECK_SCHEMA,
     LINE_HISTORY_SCHEMA,
     SCHEDULE_CHECK_SCHEMA,
 )
-from leader.missed_runs.reports import publish_missed_run
+from leader.missed_runs.reports import publish_missed_run, reported_period
 from leader.missed_runs.schedule_check import ScheduleChecker
 from leader.missed_runs.service import PossiblyMissedRunRecorder
 from leader.missed_runs.unchecked_runs import UncheckedRunDetector
+from leader.model.uncertain_runs import ReportedPeriod
 from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
@@ -225,7 +227,15 @@ class FeatureWiring:
         scope.add_task(misses.run)
         scope.add_task(misses.file.run)
         scope.on_close(misses.file.flush)
-        return JobHistoryComponents(display, misses)
+        results = IsLeaderResultCache(
+            agent.cluster, self._is_leader_checkpoints, self._reported_periods, self._features.leaderships
+        )
+        return JobHistoryComponents(display, misses, results)
+
+    def _reported_periods(self) -> list[ReportedPeriod]:
+        """Return the reports of lost `is-leader` runs that the leaders have shared, and this node's own."""
+        own = self._features.cron_failover.call(lambda cron: cron.uncertain_runs.reports(), None) or ()
+        return [*reported_periods(self._alert_tables.alerts.values()), *map(reported_period, own)]
 
     def _start_job_trend(self, scope: FeatureScope) -> JobTrendService:
         history = self._agent.job_service.history

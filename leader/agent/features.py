@@ -41,12 +41,13 @@ from leader.membership.entry import (
 )
 from leader.membership.registry import NodeRegistry
 from leader.missed_runs.call_queue import UnconfirmedMissQueue
+from leader.missed_runs.is_leader_results import IsLeaderResultCache
 from leader.missed_runs.service import PossiblyMissedRunRecorder
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.handover import HandoverBlackoutWindow
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
-from leader.model.job_status import LateRunForecast
+from leader.model.job_status import IsLeaderResult, LateRunForecast
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import JobKey
 from leader.model.services import ServiceReport
@@ -95,6 +96,7 @@ class JobHistoryComponents:
 
     display: RecentRunDisplay
     misses: UnconfirmedMissQueue
+    is_leader_results: IsLeaderResultCache
 
 
 class SupervisedHandoverPolicy:
@@ -326,6 +328,14 @@ class AgentFeatures:
     def job_views(self, limit: int) -> Steps[list[JobView]]:
         """Return all jobs, each with up to `limit` recent runs."""
         return self.job_history.call_in_steps(lambda parts: parts.display.views(limit=limit), [])
+
+    def is_leader_results(self) -> Steps[tuple[IsLeaderResult, ...]]:
+        """Return what is known about the last run of each `is-leader` job."""
+        return self.job_history.call_in_steps(lambda parts: parts.is_leader_results.results(), ())
+
+    def possibly_lost_runs(self) -> Steps[dict[JobKey, tuple[int, ...]]]:
+        """Return the due times of the day's reported runs of each `is-leader` job."""
+        return self.job_history.call_in_steps(lambda parts: parts.is_leader_results.possibly_lost_runs(), {})
 
     def leaderships(self) -> tuple[LeadershipPeriodView, ...]:
         """Return the past leaderships, newest first."""

@@ -53,7 +53,7 @@ from leader.job_history.waiting.service import RunTurnService
 from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.job_status import CommandDifference, JobStatusReport, JobTrendReport
+from leader.model.job_status import CommandDifference, IsLeaderResult, JobStatusReport, JobTrendReport
 from leader.model.mutes import describe_mutes
 from leader.model.runs import RunRecord
 from leader.node.own_entry import clock_ahead_ms
@@ -354,10 +354,19 @@ def _annotations(agent: Agent, job: str = "") -> Steps[AnnotationReport]:
         lambda inventory: find_command_differences(inventory.cluster.nodes().values(), job),
         list[CommandDifference](),
     )
+    results = yield from _is_leader_results(agent, job)
     now_ms = clock.wall_ms()
     return AnnotationReport(
-        now_ms, agent.mutes.active(now_ms), tuple(forecasts), tuple(differences), tuple(waits)
+        now_ms, agent.mutes.active(now_ms), tuple(forecasts), tuple(differences), tuple(waits), results
     )
+
+
+def _is_leader_results(agent: Agent, job: str) -> Steps[tuple[IsLeaderResult, ...]]:
+    # Until its first sync, a restarted node may have a checkpoint but lack a report that was made meanwhile.
+    if not agent.records.has_synced:
+        return ()
+    results = yield from agent.features.is_leader_results()
+    return tuple(replace(it, job_names=(job,)) for it in results if job in it.job_names) if job else results
 
 
 def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:
@@ -365,6 +374,7 @@ def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:
     features, service = agent.features, agent.job_service
     jobs = yield from _job_report(agent, job)
     annotations = yield from _annotations(agent, job)
+    lost_runs = yield from features.possibly_lost_runs()
     verdict = yield from _verdict(agent)
     history = _history(agent)
     view = verdict.view
@@ -376,6 +386,7 @@ def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:
         verdict.report,
         scanned_leaders=leaders,
         annotations=annotations,
+        possibly_lost_runs=lost_runs,
         is_pending=verdict.is_pending,
         reminders=verdict.reminders,
     )

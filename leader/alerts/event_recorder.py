@@ -1,6 +1,6 @@
 """Alerts for events, which happen once and cannot be detected again later."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from leader.alerts.notification_policy import Alert
 from leader.alerts.tables import alert_key
@@ -9,7 +9,9 @@ from leader.base.event_bus import AgentEvent
 from leader.base.fault_log import FaultLog
 from leader.membership.entry import ALERTS, FAILED_PREFIX, NOTIFICATIONS
 from leader.membership.registry import NodeRegistry
+from leader.model.cluster_state import parse_utc
 from leader.model.runs import JobKey
+from leader.model.uncertain_runs import ReportedPeriod
 from leader.problems.job_problems import WARNING_WINDOW_MS
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
@@ -44,6 +46,7 @@ class EventAlertRecorder:
                 subject=f"{event['term']} {event['until']}",
                 jobs=tuple(str(event["jobs"]).split(",")),
                 job_count=int(str(event["count"])),
+                period_ms=(parse_utc(str(event["since"])), parse_utc(str(event["until"]))),
                 label=str(event["location"]),
             )
             # If it stayed open, the first alert command to be configured would get all past events.
@@ -55,6 +58,16 @@ class EventAlertRecorder:
         features = {name for _, entry in self._registry.nodes().values() for name in entry.features}
         # A node whose alerts are down does not publish whether it has commands.
         return self._has_receivers or NOTIFICATIONS in features or FAILED_PREFIX + ALERTS in features
+
+
+def reported_periods(alerts: Iterable[Alert]) -> Iterator[ReportedPeriod]:
+    """Yield the reports that the leaders have shared. An agent of 0.8 drops the period when it sends one."""
+    for alert in alerts:
+        problem = alert.problem
+        if problem.kind == ProblemKind.UNCERTAIN_RUNS:
+            since_ms, until_ms = problem.period_ms or (0, alert.raised_ms)
+            has_more_jobs = bool(since_ms) and problem.job_count > len(problem.jobs)
+            yield ReportedPeriod(problem.election, since_ms, until_ms, problem.jobs, has_more_jobs)
 
 
 def latest_reports_ms(alerts: Iterable[Alert], now_ms: int) -> dict[JobKey, int]:

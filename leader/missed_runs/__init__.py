@@ -14,5 +14,6 @@ Read `call_rules.py` first. `call_queue.py` does the I/O for calls, and `gap_obs
 that for `is-leader` runs. They are supervised with `job_history` and `cron_failover`, and the schedule check
 with `alerts`. Older agents would not understand the failure of a new feature.
 
-`unchecked_runs.py` tells the verdict whether a detector has yet to report.
+`unchecked_runs.py` tells the verdict whether a detector has yet to report. `is_leader_results.py` tells the
+displays what became of each `is-leader` job's last run.
 """

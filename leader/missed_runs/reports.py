@@ -6,10 +6,16 @@ from collections.abc import Sequence
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.missed_runs.gaps import LeaderlessPeriod
+from leader.model.cluster_state import parse_utc
 from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.runs import JobKey
-from leader.model.uncertain_runs import UNCERTAIN_RUN_CAVEAT, UNCERTAIN_RUNS_CAVEAT, PossiblyMissedRunsReport
+from leader.model.uncertain_runs import (
+    UNCERTAIN_RUN_CAVEAT,
+    UNCERTAIN_RUNS_CAVEAT,
+    PossiblyMissedRunsReport,
+    ReportedPeriod,
+)
 from leader.problems.model import list_names
 
 MAX_LISTED_JOBS = 20
@@ -62,6 +68,17 @@ def build_report(
     message = f"{lines} may not have run: {cause}; {caveat}"
     jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
     return PossiblyMissedRunsReport(election, since, until, period.previous, period.successor, jobs, message)
+
+
+def reported_period(report: PossiblyMissedRunsReport) -> ReportedPeriod:
+    """Return the period and the jobs of one of this node's reports. A damaged one covers no time."""
+    try:
+        since_ms, until_ms = parse_utc(report.since), parse_utc(report.until)
+    except ValueError:
+        since_ms = until_ms = 0
+    return ReportedPeriod(
+        report.election, since_ms, until_ms, report.jobs, len(report.jobs) >= MAX_LISTED_JOBS
+    )
 
 
 def publish_missed_run(event_bus: AgentEventBus, key: JobKey, due_ms: int) -> None:
