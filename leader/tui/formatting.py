@@ -35,6 +35,18 @@ def short_duration(milliseconds: int | None) -> str:
     return format_duration(milliseconds // unit_ms * unit_ms)
 
 
+def whole_duration(milliseconds: int | None) -> str:
+    """Format a duration like `short_duration`, but without fractions of a second, which would flicker."""
+    if milliseconds is None or milliseconds >= TENTHS_BELOW_MS:
+        return short_duration(milliseconds)
+    return f"{milliseconds // SECOND_MS}s"
+
+
+def shorten(text: str, max_chars: int) -> str:
+    """End text with an ellipsis if it has more characters."""
+    return text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"
+
+
 def format_age(milliseconds: int | None) -> str:
     """Format an age as `3m ago`, or as `never` for None."""
     return "never" if milliseconds is None else f"{short_duration(milliseconds)} ago"

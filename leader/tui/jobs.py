@@ -17,7 +17,6 @@ from leader.tui.formatting import NOTE_STYLE, cell, format_age, short_duration
 from leader.tui.job_list import (
     DIFFERENCE_MARK,
     LONG_RUN_MS,
-    JobGroup,
     JobStatusPresenter,
     has_refused_user,
     labelled_name,
@@ -26,12 +25,12 @@ from leader.tui.job_list import (
 )
 from leader.tui.local_time import local_time, time_cell
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
-from leader.tui.verdict import current_message, describe_problem
+from leader.tui.verdict import current_message, describe_problem, with_short_names
 
 CrontabCommands = Mapping[JobCrontabLineView, str]
 """The commands of the lines that the user may read on this machine."""
 BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
-UNTRACKED_NOTE = "the results of is-leader lines are unknown: leader-once records them"
+UNTRACKED_NOTE = "an is-leader line shows only who led when it was due: leader-once records results"
 DIFFERENCE_NOTE = "its command differs between nodes"
 RUN_COLUMNS = (
     TableColumn("RESULT", piped_title="STATE"),
@@ -52,12 +51,12 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
         TableColumn("ELECTION", rank=4),
         TableColumn("RECENT", rank=2),
         TableColumn("RESULT"),
-        TableColumn("AGO"),
+        TableColumn("AGO", implied_value=EMPTY_VALUE),
         TableColumn("NODE", rank=2 if has_long_run else 4, min_width=8),
         TableColumn("TOOK", rank=5),
         TableColumn("NEXT", rank=1),
         TableColumn("SCHEDULE", rank=3),
-        TableColumn("LINE", rank=6),
+        TableColumn("LINE", rank=2 if any(job.needs_location for job in jobs) else 6),
         TableColumn("COMMAND", rank=7, min_width=20),
     )
     has_several_elections = len({job.status.election for job in jobs}) > 1
@@ -69,7 +68,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
             cell(status.election) if has_several_elections else EMPTY,
             job.recent(),
             job.result(),
-            StyledText(job.age(run)),
+            StyledText(short_duration(job.result_age_ms)),
             cell(run.node) if run and run.state != "missed" else EMPTY,
             job.duration(run),
             job.next_run(),
@@ -127,21 +126,17 @@ def job_notes(
 def _problem_notes(jobs: Iterable[JobStatusPresenter]) -> Iterator[StyledText]:
     """Yield one note for all jobs with the same problem, since an outage hits many of them alike."""
     names_by_note: dict[tuple[str, str], list[str]] = {}
-    lost = []
+    lost, short_names = [], {}
     for job in jobs:
         if job.problem and job.problem.kind == ProblemKind.LOST_RUNS:
             lost.append(job.problem)
+            short_names[job.status.job] = job.displayed_name
         elif message := unlisted_problem(job):
-            note = message.removeprefix(f"{job.status.job} "), problem_colour(job)
+            note = message.removeprefix(f"{job.status.job} "), job.problem_colour
             names_by_note.setdefault(note, []).append(job.status.job)
     for (outcome, colour), names in names_by_note.items():
         yield cell(f"{'each of ' if len(names) > 1 else ''}{list_names(names)} {outcome}", colour)
-    yield from (cell(problem.message, "yellow") for problem in fold_lost_runs(lost))
-
-
-def problem_colour(job: JobStatusPresenter) -> str:
-    """Return the colour of a note about the job's problem."""
-    return "red" if job.group() is JobGroup.FAILING else "yellow"
+    yield from (cell(with_short_names(it.message, short_names), "yellow") for it in fold_lost_runs(lost))
 
 
 def unlisted_problem(job: JobStatusPresenter) -> str:
@@ -188,7 +183,9 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
     """Describe a job's problem, waits, forecast for a missed run, next run and last success."""
     parts = []
     if job.problem:
-        parts.append(cell(current_message(job.problem, job.now_ms), "bold red"))
+        parts.append(cell(current_message(job.problem, job.now_ms), f"bold {job.problem_colour}"))
+    if result := job.is_leader_result:
+        parts.append(cell(f"last due at {local_time(result.due_ms)}: {job.is_leader_state().text}"))
     parts += (
         cell(f"run of {local_time(run.started_ms)}: waiting for {job.waiting_for[run.id]}", "yellow")
         for run in job.status.running

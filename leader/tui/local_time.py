@@ -17,10 +17,10 @@ def local_time(wall_ms: int, pattern: str = FULL_TIME) -> str:
     return time.strftime(pattern, time.localtime(min(wall_ms, MAX_WALL_MS) // SECOND_MS))
 
 
-def brief_local_time(wall_ms: int, now_ms: int) -> str:
+def brief_local_time(wall_ms: int, now_ms: int, *, with_zone: bool = True) -> str:
     """Format a time for a narrow column: `13:00:00 CET` if it is today, and otherwise `Jan 31 13:00`."""
     is_today = local_time(wall_ms, "%F") == local_time(now_ms, "%F")
-    return local_time(wall_ms, "%H:%M:%S %Z" if is_today else "%b %d %H:%M")
+    return local_time(wall_ms, "%H:%M:%S" + " %Z" * with_zone if is_today else "%b %d %H:%M")
 
 
 def with_local_times(text: str, pattern: str = FULL_TIME) -> str:

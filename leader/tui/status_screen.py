@@ -1,16 +1,17 @@
 """`leader status` as a whole: a summary that fits one screen on a terminal, and all tables in a pipe."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from leader.base.plurals import format_server_share
-from leader.base.snapshot import ClusterStatusView, NodeView
+from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeriodView, NodeView
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
-from leader.tui.formatting import NOTE_STYLE, cell, election_suffix, format_age
-from leader.tui.job_list import JobStatusPresenter
+from leader.tui.formatting import NOTE_STYLE, cell, election_suffix, format_age, whole_duration
+from leader.tui.job_list import JobGroup, JobStatusPresenter
 from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
 from leader.tui.local_time import time_cell
 from leader.tui.safeguards import brief_safeguard_lines, safeguard_lines
@@ -26,6 +27,7 @@ from leader.tui.status import (
     status_report,
 )
 from leader.tui.table import OutputPart, StyledText
+from leader.tui.timeline import led_for_ms
 from leader.tui.verdict import describe_problem, verdict_lines, verdict_messages
 
 MIN_JOB_ROWS, MAX_JOB_ROWS = 4, 10
@@ -38,11 +40,13 @@ def terminal_status(
     jobs: Sequence[JobStatusPresenter],
     safeguards: SafeguardReport | None,
     services: Sequence[ServiceStatus] = (),
+    leaderships: Sequence[LeadershipPeriodView] = (),
 ) -> list[OutputPart]:
     """Summarize the verdict, leaders, services, jobs, nodes, Redis servers and safeguards, in that order."""
     view, footer = verdict.view, headline(verdict.view)._replace(style="dim")
     if verdict.is_pending:
         return [*verdict_lines(verdict), footer]
+    verdict = replace(verdict, short_names={job.status.job: job.displayed_name for job in jobs})
     cluster: list[OutputPart] = []
     if view.tolerates >= 0:
         cluster += *_node_lines(view), cell(describe_servers(view))
@@ -55,7 +59,7 @@ def terminal_status(
     if safeguards is not None:
         cluster += brief_safeguard_lines(safeguards)
     job_lines = list(_job_lines(verdict, jobs))
-    heading = [*verdict_lines(verdict), *_drain_lines(verdict), *_leader_lines(view)]
+    heading = [*verdict_lines(verdict), *_drain_lines(verdict), *_leader_lines(view, leaderships)]
     heading += service_lines(services, with_election=len(view.elections) > 1)
     return [*heading, *((BLANK, *job_lines) if job_lines else ()), BLANK, *cluster, footer]
 
@@ -91,15 +95,23 @@ def _drain_lines(verdict: Verdict) -> list[StyledText]:
     return [cell(verdict.drain, NOTE_STYLE)] if verdict.drain else []
 
 
-def _leader_lines(view: ClusterStatusView) -> Iterator[StyledText]:
-    elections_by_leader: dict[str, list[str]] = {}
+def _leader_lines(
+    view: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView]
+) -> Iterator[StyledText]:
+    elections_by_leader: dict[str, list[ElectionView]] = {}
     for entry in view.elections:
-        elections_by_leader.setdefault(entry.leader, []).append(entry.election)
+        elections_by_leader.setdefault(entry.leader, []).append(entry)
     elections_by_leader.pop("", None)  # the verdict names these elections
-    leaders = [
-        f"{_name(view, node)} leads{election_suffix(view.elections, *led)}"
-        for node, led in elections_by_leader.items()
-    ]
+    leaders = []
+    for node, led in elections_by_leader.items():
+        names = election_suffix(view.elections, *(entry.election for entry in led))
+        durations_ms = [led_for_ms(entry, leaderships) for entry in led]
+        if None in durations_ms:
+            leaders.append(f"{_name(view, node)} leads{names}")
+            continue
+        durations = [whole_duration(ms) for ms in sorted(ms or 0 for ms in durations_ms)]
+        duration = durations[0] if durations[0] == durations[-1] else f"at least {durations[0]}"
+        leaders.append(f"{_name(view, node)} has led{names} for {duration}")
     if len(leaders) > MAX_LISTED_NAMES:
         leaders[MAX_LISTED_NAMES:] = [f"{len(leaders) - MAX_LISTED_NAMES} more leaders"]
     if leaders:
@@ -120,11 +132,21 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator
         shown = jobs
     yield job_table(shown, {})
     if len(shown) < len(jobs):
-        yield StyledText(f"and {len(jobs) - len(shown)} more: leader jobs", "dim")
+        yield _describe_other_jobs(jobs[len(shown) :])
     described = [message.problem for message in messages if message.problem]
     # The verdict has folded these into one line, which the notes must not undo.
     described += [problem for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
     yield from job_notes(shown, {problem.key for problem in described})
+
+
+def _describe_other_jobs(jobs: Sequence[JobStatusPresenter]) -> StyledText:
+    """Count the jobs that the table leaves out, and say whether they are fine."""
+    if count := sum(bool(job.problem) or job.group() is JobGroup.FAILING for job in jobs):
+        share = "all" if count == len(jobs) else f"{count} of them"
+        return StyledText(f"and {len(jobs)} more, {share} with a problem: leader jobs", "yellow")
+    # During an outage, no job is fine.
+    state = "" if any(job.is_in_outage for job in jobs) else ", none with a problem"
+    return StyledText(f"and {len(jobs)} more{state}: leader jobs", "dim")
 
 
 def _node_lines(view: ClusterStatusView) -> Iterator[StyledText]:

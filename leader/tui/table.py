@@ -47,6 +47,7 @@ class TableColumn:
         preferred_width: A width above `min_width`, for which columns beyond `preferred_rank` are dropped.
         preferred_rank: The highest rank that matters more than `preferred_width`.
         has_narrow_form: Whether its cells change to their `narrow_text` before any column is cut or dropped.
+        is_duration: Whether `leader top` aligns it to the right.
     """
 
     title: str
@@ -58,6 +59,7 @@ class TableColumn:
     preferred_width: int = 0
     preferred_rank: int = 0
     has_narrow_form: bool = False
+    is_duration: bool = False
 
     def is_needed(self, texts: set[str]) -> bool:
         """Return whether the column is required, or says something with these texts in its cells."""

@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.fastpath import quote
+from leader.model.job_status import is_untracked
 from leader.problems.model import list_names
 from leader.tui.election import ineligibility_reason
 from leader.tui.formatting import election_suffix
@@ -105,7 +106,7 @@ def _job_change_refusal(
     view: ClusterStatusView, job: JobStatusPresenter, action: str, outdated_nodes: tuple[str, ...]
 ) -> str:
     status = job.status
-    if action == "disable" and {line.guard for line in status.lines} == {"is-leader"}:
+    if action == "disable" and is_untracked(status.lines):
         return (
             f"{status.job} is guarded by is-leader, so it cannot be disabled: use leader once or leader-once"
         )
@@ -114,6 +115,6 @@ def _job_change_refusal(
     if action == "disable" and outdated_nodes:
         nodes = list_names(list(outdated_nodes))
         return f"the older version of leader on {nodes} would still run a disabled job: upgrade it"
-    if action == "clear" and not (job.problem or status.failure or status.removed or status.skips_in_a_row):
+    if action == "clear" and not job.can_be_cleared:
         return f"{status.job} has no alert to clear"
     return ""

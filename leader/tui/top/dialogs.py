@@ -18,6 +18,7 @@ from leader.tui.formatting import election_suffix
 from leader.tui.job_list import RUN_MARKS_LEGEND, JobStatusPresenter
 from leader.tui.safeguards import safeguard_table
 from leader.tui.terminal import TerminalReportRenderer
+from leader.tui.top import key_hints
 from leader.tui.top.widgets import update_if_changed
 
 
@@ -45,7 +46,7 @@ def resume_prompt(view: ClusterStatusView) -> str:
 
 def job_prompt(job: JobStatusPresenter, action: str) -> str:
     """Return the confirmation prompt for running, disabling, enabling or clearing a job."""
-    name = f"{job.status.job} ({job.label.text})" if job.label else job.status.job
+    name = f"{job.status.job} ({job.label.text})" if job.label and job.label.text else job.status.job
     prompts = {
         "run": f"Run {name} now on this node? Its output replaces this screen until it ends.",
         "disable": f"Disable {name}? All nodes skip its scheduled runs until it is enabled.",
@@ -64,12 +65,9 @@ def safeguard_details(report: SafeguardReport | None) -> RenderableType:
     return TerminalReportRenderer([safeguard_table(report)])
 
 
-JOB_KEYS = "? help, q quit, enter open, R run, x disable/enable, c clear"
-KEYS = "? help, q quit, enter open, d step-down, p pause node, u resume, / filter, s sort"
-OVERVIEW_KEYS = "? help, q quit, enter open, R run, x disable, / filter, 1-5 panes, p pause node"
 HELP = f"""\
 0, escape             the overview;  back
-tab, shift+tab, 1-5   next, previous or that pane
+1-5, tab, shift+tab   enlarge that, the next or previous panel
 arrows, page keys     move;  home, end: first, last
 enter                 open the election, job or run
 R                     run a job now (asks)
@@ -80,14 +78,8 @@ d                     step down from the election (asks)
 p, u                  pause, resume this node (asks)
 g                     the safeguards, and why any is off
 ?                     help;  q, ctrl+c: quit
-{RUN_MARKS_LEGEND}"""
-
-
-def key_hints(line: str, width: int) -> Text:
-    """Style hints such as "q quit, s sort", with the keys in bold. Those beyond `width` are left out."""
-    pairs = (hint.split(maxsplit=1) for hint in line.split(", "))
-    hints = Text("  ").join(Text.assemble((key, "bold"), f" {action}") for key, action in pairs)
-    return hints[: f"{hints.plain}  ".rfind("  ", 0, width + 2)]
+{RUN_MARKS_LEGEND}
+● vote  ○ no vote  ┃ new leader  ░ no leader  ? unknown"""
 
 
 class ConfirmationDialog(ModalScreen[bool]):
@@ -115,7 +107,6 @@ class LiveDialog(ModalScreen[None]):
     """A full-screen dialog that is redrawn periodically. `status_line` returns an action's result."""
 
     BINDINGS: ClassVar[list[BindingType]] = [("escape,q", "leave")]
-    KEYS = "escape back"
 
     def __init__(self, status_line: Callable[[], str] = str) -> None:
         super().__init__()
@@ -126,13 +117,14 @@ class LiveDialog(ModalScreen[None]):
         """Draw at once when the dialog opens, or is uncovered."""
         self.draw()
 
+    def hints(self) -> list[str]:
+        """Return the key hints."""
+        return ["escape back"]
+
     def draw(self) -> None:
         """Refresh the footer."""
-        status = self._status_line()
-        update_if_changed(
-            self._footer,
-            Text.assemble((status and f"{status}\n", "bold"), key_hints(self.KEYS, self.app.size.width)),
-        )
+        status, hints = self._status_line(), key_hints.render(self.hints(), self.app.size.width)
+        update_if_changed(self._footer, Text.assemble((status and f"{status}\n", "bold"), hints))
 
     def action_leave(self) -> None:
         """Close the dialog."""

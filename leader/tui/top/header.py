@@ -1,13 +1,12 @@
 """The header of `leader top`, which shows who leads and whether the cluster is healthy."""
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import field, replace
 from enum import IntEnum, auto
 from itertools import zip_longest
 from typing import NamedTuple
 
 from rich.cells import cell_len
-from rich.text import Text
 
 from leader.base.immutable import immutable
 from leader.base.plurals import format_count
@@ -19,11 +18,13 @@ from leader.problems.model import list_names
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
 from leader.tui.formatting import NOTE_STYLE, cell
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.local_time import local_time
 from leader.tui.services import brief_service
 from leader.tui.status import NodeEligibilityState, describe_servers, is_observer, node_state
 from leader.tui.table import StyledText
 from leader.tui.terminal import truncate
+from leader.tui.top.layout import Layout
 from leader.tui.top.lease_lines import lease_lines
 from leader.tui.top.lines import ScreenLine, clip, line_width, wrap
 from leader.tui.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
@@ -37,8 +38,8 @@ BADGES = {
 """A background colour keeps the text readable on both dark and light terminals."""
 MIN_ROWS, HEIGHT_PER_ROW = 6, 4
 """The header takes at most a quarter of the screen, but may always have six rows."""
-FIXED_ROWS = 3
-"""The headline, the first leader and the line `do`. The worst problem may take all others."""
+FIXED_ROWS = 2
+"""The headline and the line `do`. The worst problem may take all others, except one for the first leader."""
 HEIGHT_PER_NOTE_LINE = HEIGHT_PER_ELECTION = 12
 TABLE_KINDS = (*FAILURE_KINDS, ProblemKind.SLOW, ProblemKind.STUCK, ProblemKind.LOST_RUNS)
 """A job's row shows these problems, so the header has one only if it is the worst."""
@@ -58,6 +59,8 @@ class DashboardHeaderData:
     offline_message: str = ""
     safeguards: SafeguardReport | None = None
     services: Sequence[ServiceStatus] | None = None
+    jobs: Mapping[str, JobStatusPresenter] = field(default_factory=dict)
+    """By "name/election"."""
 
 
 class HeaderPriority(IntEnum):
@@ -78,19 +81,23 @@ class HeaderPart(NamedTuple):
     lines: Sequence[ScreenLine]
 
 
-def render_header(data: DashboardHeaderData, size: tuple[int, int]) -> list[ScreenLine]:
-    """Render the verdict, the leader, the worst problem and whatever else fits. `size` is (width, height)."""
-    width, height = size
+def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool) -> list[ScreenLine]:
+    """Render the verdict, the leader, the worst problem and whatever else fits, except what panels show."""
+    width, height, messages = layout.width, layout.height, _messages(data)
     max_rows = max(MIN_ROWS, height // HEIGHT_PER_ROW)
-    messages = _messages(data)
-    worst = _problem(data, messages[0], width, max_rows - FIXED_ROWS, is_worst=True) if messages else []
-    max_elections = max(1, min(height // HEIGHT_PER_ELECTION, 1 + max_rows - FIXED_ROWS - len(worst)))
+    if has_panels:
+        has_note = bool(data.verdict.drain or data.verdict.reminders)
+        max_rows = min(max_rows, layout.max_header_rows(has_problem=bool(messages), has_note=has_note))
+    free_rows = max_rows - FIXED_ROWS
+    problem_rows = max(1, free_rows if has_panels else free_rows - 1)
+    worst = _problem(data, messages[0], width, problem_rows, is_worst=True) if messages else []
+    max_elections = 0 if has_panels else max(1, min(height // HEIGHT_PER_ELECTION, free_rows - len(worst)))
     lines = [_headline(data, width), *_leaders(data, width, max_elections), *worst]
 
     causes = [
         line
         for each in messages[:1]
-        for text in each.details
+        for text in (() if has_panels else each.details)  # Redis servers has them
         for line in _paragraph("", cell(text), width, max_rows)
     ]
     unlisted = [message for message in messages[1:] if not _is_in_table(message)]
@@ -101,7 +108,9 @@ def render_header(data: DashboardHeaderData, size: tuple[int, int]) -> list[Scre
     details = HeaderPart(HeaderPriority.DETAIL, causes)
     spare_rows = max_rows - len(lines) - bool(messages)
     notes = _notes(data.verdict, width, max(1, min(spare_rows, height // HEIGHT_PER_NOTE_LINE)))
-    parts = _parts_that_fit([details, *problems, *_cluster_parts(data, width), notes], spare_rows)
+    parts = _parts_that_fit(
+        [details, *problems, *_cluster_parts(data, width, has_panels=has_panels), notes], spare_rows
+    )
 
     lines += causes if details in parts else ()
     if messages:
@@ -125,7 +134,7 @@ def _titled_line(title: str, content: ScreenLine, width: int, hint: str = "") ->
 
 
 def _leaders(data: DashboardHeaderData, width: int, max_lines: int) -> Iterator[ScreenLine]:
-    lines = list(lease_lines(data.agent, data.history, data.wall_ms, max_lines))
+    lines = list(lease_lines(data.agent, data.history.leaderships, data.wall_ms, max_lines))
     hidden = len(data.agent.elections) - len(lines)
     for line in lines:
         yield _titled_line(
@@ -140,8 +149,8 @@ def _notes(verdict: Verdict, width: int, max_lines: int) -> HeaderPart:
     )
 
 
-def _cluster_parts(data: DashboardHeaderData, width: int) -> Iterator[HeaderPart]:
-    """Yield a line each for the nodes, the Redis servers, any services and the safeguards."""
+def _cluster_parts(data: DashboardHeaderData, width: int, *, has_panels: bool) -> Iterator[HeaderPart]:
+    """Yield a line each for the nodes and the servers without panels, any services and the safeguards."""
 
     def part(title: str, content: ScreenLine, hint: str = "", *, has_fault: bool = False) -> HeaderPart:
         has_fault = has_fault or any(text.style for text in content)
@@ -149,10 +158,11 @@ def _cluster_parts(data: DashboardHeaderData, width: int) -> Iterator[HeaderPart
         return HeaderPart(priority, [_titled_line(title, content, width, hint)])
 
     if data.agent.tolerates < 0:  # all else is unknown, and every other node would look silent
-        yield part("Redis", _servers(data.agent), "  press 3")
+        yield from () if has_panels else [part("Redis", _servers(data.agent), "  press 3")]
         return
-    yield part("nodes", _nodes(data.agent))
-    yield part("Redis", _servers(data.agent))
+    if not has_panels:
+        yield part("nodes", _nodes(data.agent))
+        yield part("Redis", _servers(data.agent))
     if data.services is None:
         yield part("services", (StyledText("not reported by this agent"),))
     elif data.services:
@@ -233,7 +243,10 @@ def _is_in_table(message: VerdictMessage) -> bool:
 def _problem(
     data: DashboardHeaderData, message: VerdictMessage, width: int, max_lines: int, *, is_worst: bool = False
 ) -> list[ScreenLine]:
-    style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
+    colour, problem = SEVERITY_COLOURS[message.severity], message.problem
+    style = message.style if is_worst else colour
+    if problem and (job := data.jobs.get(f"{problem.job}/{problem.election}")):
+        style = style.replace(colour, job.problem_colour)
     text = StyledText(message.terminal_text(data.agent), style)
     return _paragraph(message.severity.name.lower(), text, width, max_lines)
 
@@ -257,13 +270,3 @@ def _paragraph(title: str, text: StyledText, width: int, max_lines: int) -> list
         clip((StyledText(margin.ljust(TITLE_WIDTH), "dim"), StyledText(part, text.style)), width)
         for margin, part in zip_longest([title], parts, fillvalue="")
     ]
-
-
-def verdict_text(verdict: Verdict) -> Text:
-    """Return the verdict for the heading of a pane: the worst problem, and any reminders."""
-    summary = VerdictMessage(verdict.severity, verdict.summary)
-    worst, *others = verdict_messages(verdict, max_per_kind=1) or [summary]
-    more = f"; {len(verdict.folded_problems) - 1} more" if others else ""
-    reminders = (f"; {verdict.reminders}", NOTE_STYLE) if verdict.reminders else ""
-    sentence = worst.terminal_text(verdict.view), worst.style
-    return Text.assemble(BADGES[worst.severity], " ", sentence, more, reminders)

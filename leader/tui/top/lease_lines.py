@@ -1,74 +1,84 @@
-"""The header's line for each election: who leads, and how much of the lease is left."""
+"""An election's lease and votes, and its line in the header of a screen without the panel Election."""
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from leader.base.durations import SECOND_MS
 from leader.base.sanitize import printable
-from leader.base.snapshot import (
-    ClusterStatusView,
-    ElectionRole,
-    ElectionView,
-    LeadershipHistoryView,
-    LeadershipPeriodView,
-)
+from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, LeadershipPeriodView
 from leader.model.cluster_state import parse_utc
-from leader.tui.formatting import has_only_default, leader_cell, short_duration
+from leader.tui.formatting import has_only_default, leader_cell, short_duration, whole_duration
 from leader.tui.local_time import with_local_times
 from leader.tui.table import StyledText
+from leader.tui.timeline import led_for_ms
 from leader.tui.top.lines import ScreenLine
 
 BAR_WIDTH = 10
 
 
 def lease_lines(
-    agent: ClusterStatusView, history: LeadershipHistoryView, wall_ms: int, max_lines: int
+    agent: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView], wall_ms: int, max_lines: int
 ) -> Iterator[ScreenLine]:
-    """Yield the first elections: those without a leader, then those whose lease renewal is overdue."""
-    elections = sorted(agent.elections, key=lambda view: (bool(view.leader), not _is_late(agent, view)))
-    for view in elections[:max_lines]:
-        newest = next((entry for entry in history.leaderships if entry.election == view.election), None)
-        name = StyledText("" if has_only_default(elections) else printable(f"{view.election}: "))
+    """Yield a line for each of the worst elections."""
+    for view in worst_first(agent)[:max_lines]:
+        name = StyledText("" if has_only_default(agent.elections) else printable(f"{view.election}: "))
         if view.leader:
-            yield name, leader_cell(view), *_lease(agent, view, newest)
+            yield name, leader_cell(view), *_lease(agent, view, leaderships)
         elif agent.tolerates < 0:  # the verdict has the cause
             yield name, StyledText(leader_cell(view).text)
         else:
-            yield (
-                name,
-                leader_cell(view),
-                StyledText(printable("  " + "; ".join(_vacancy(agent, view, newest, wall_ms)))),
-            )
+            details = "; ".join(describe_vacancy(agent, view, leaderships, wall_ms))
+            yield name, leader_cell(view), StyledText(printable(f"  {details}"))
 
 
-def _is_late(agent: ClusterStatusView, view: ElectionView) -> bool:
+def worst_first(agent: ClusterStatusView) -> list[ElectionView]:
+    """Sort the elections: first those without a leader, then those whose lease renewal is overdue."""
+    return sorted(agent.elections, key=lambda view: (bool(view.leader), not is_renewal_late(agent, view)))
+
+
+def is_renewal_late(agent: ClusterStatusView, view: ElectionView) -> bool:
+    """Return whether less than half of the lease is left. A working leader renews it earlier."""
     return 2 * lease_left_ms(agent, view) < agent.lease_ms
 
 
+def voting_servers(agent: ClusterStatusView, view: ElectionView) -> set[str]:
+    """Return the servers that hold an unexpired lease of the election's leader."""
+    holding = {
+        vote.instance
+        for vote in view.votes
+        if vote.state == "held" and vote.holder == view.leader and vote.standing_ms < agent.lease_ms
+    }
+    return holding.intersection(server.name for server in agent.instances if server.votes)
+
+
 def _lease(
-    agent: ClusterStatusView, view: ElectionView, newest: LeadershipPeriodView | None
+    agent: ClusterStatusView, view: ElectionView, leaderships: Sequence[LeadershipPeriodView]
 ) -> Iterator[StyledText]:
-    left_ms, is_late = lease_left_ms(agent, view), _is_late(agent, view)
+    left_ms = lease_left_ms(agent, view)
     yield StyledText(" (this node)  " if view.leader == agent.node else "  ")
-    yield StyledText("lease ", "dim")
-    yield StyledText(progress_bar(left_ms, agent.lease_ms), "red" if is_late else "green")
+    yield from (StyledText("lease ", "dim"), lease_bar(agent, view))
     yield StyledText(f" {short_duration(left_ms):>5}  ")
-    if is_late:
+    if is_renewal_late(agent, view):
         yield StyledText(f"not renewed for {short_duration(agent.lease_ms - left_ms)}", "bold")
-    elif newest and (newest.node, newest.ended) == (view.leader, ""):  # unlike the role, it outlasts a reload
-        yield StyledText(f"leads for {short_duration(newest.lasted_ms)}")
-    elif view.role is ElectionRole.HOLDER:
-        yield StyledText(f"leads for {short_duration(view.since_ms)}")
+    elif (duration_ms := led_for_ms(view, leaderships)) is not None:
+        yield StyledText(f"leads for {short_duration(duration_ms)}")
 
 
-def _vacancy(
-    agent: ClusterStatusView, view: ElectionView, newest: LeadershipPeriodView | None, wall_ms: int
+def lease_bar(agent: ClusterStatusView, view: ElectionView) -> StyledText:
+    """Draw how much of the lease is left."""
+    bar = progress_bar(lease_left_ms(agent, view), agent.lease_ms)
+    return StyledText(bar, "red" if is_renewal_late(agent, view) else "green")
+
+
+def describe_vacancy(
+    agent: ClusterStatusView, view: ElectionView, leaderships: Sequence[LeadershipPeriodView], wall_ms: int
 ) -> Iterator[str]:
+    """Yield for how long an election has had no leader, and when or why this node does not take over."""
     if view.unknown:
         yield view.unknown
         return
+    newest = next((entry for entry in leaderships if entry.election == view.election), None)
     if newest and newest.ended:
-        yield f"for {short_duration(max(0, wall_ms - parse_utc(newest.ended)) // SECOND_MS * SECOND_MS)}"
+        yield f"for {whole_duration(max(0, wall_ms - parse_utc(newest.ended)))}"
     may_lead = view.role is ElectionRole.CANDIDATE and not (agent.pause or agent.unfit)
     if may_lead and view.takeover_in_ms is not None:
         yield f"this node may take over in {short_duration(view.takeover_in_ms)}"

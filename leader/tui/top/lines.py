@@ -1,12 +1,12 @@
 """Screen lines as tuples of cells, which the widgets compare in order to repaint only the changed cells."""
 
-from collections.abc import Iterable
+from collections.abc import Mapping, Sequence
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
-from leader.tui.table import StyledText
+from leader.tui.table import GAP, StyledText, TableColumn
 from leader.tui.terminal import fit_cell
 
 WRAP_CONSOLE = Console()
@@ -26,9 +26,15 @@ def wrap(text: str, width: int) -> list[str]:
     return [line.plain.rstrip() for line in Text(text).wrap(WRAP_CONSOLE, width)]
 
 
-def align(cells: Iterable[StyledText], widths: Iterable[int]) -> ScreenLine:
-    """Build a screen line by truncating or padding each cell to its column width, with spaces between."""
-    return tuple(part for cell, width in zip(cells, widths, strict=True) for part in fit_cell(cell, width))
+def align(row: Sequence[StyledText], columns: Sequence[TableColumn], widths: Mapping[int, int]) -> ScreenLine:
+    """Truncate or pad a row's cells to their widths, which are by column index. Each is followed by a gap."""
+    line: list[StyledText] = []
+    for index, width in widths.items():
+        if columns[index].is_duration:
+            line += StyledText(" " * (width - cell_len(row[index].text))), row[index], StyledText(GAP)
+        else:
+            line += fit_cell(row[index], width)
+    return tuple(line)
 
 
 def clip(line: ScreenLine, width: int) -> ScreenLine:

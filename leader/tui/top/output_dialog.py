@@ -22,7 +22,6 @@ class OutputDialog(LiveDialog):
     """Shows `pieces`, each of which has output or a note, below the run's current `heading`."""
 
     BINDINGS: ClassVar[list[BindingType]] = [("question_mark", "app.help")]
-    KEYS = "escape back, arrows scroll, end follow"
 
     def __init__(
         self,
@@ -42,6 +41,10 @@ class OutputDialog(LiveDialog):
     def on_mount(self) -> None:
         """Read the output until the dialog closes. Scrolling needs the size, so the layout comes first."""
         self.call_after_refresh(self.run_worker, self._read)
+
+    def hints(self) -> list[str]:
+        """Return the key hints."""
+        return ["escape back", "arrows scroll", "end follow"]
 
     def draw(self) -> None:
         """Refresh the heading."""

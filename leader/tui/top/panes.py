@@ -1,10 +1,13 @@
 """The headers and rows of each pane, with filtering and sorting, independent of any widget."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Generic, TypeVar
 
+from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.plurals import format_count
+from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import (
     DEFAULT_ELECTION,
@@ -13,14 +16,18 @@ from leader.tui.formatting import (
     leader_cell,
     role_cell,
     short_duration,
+    whole_duration,
 )
-from leader.tui.job_list import JobStatusPresenter, labelled_name
+from leader.tui.job_list import JobStatusPresenter
 from leader.tui.local_time import with_local_times
-from leader.tui.status import NodeEligibilityState, is_observer, node_state
+from leader.tui.status import NodeEligibilityState, is_observer, node_state, remark
 from leader.tui.table import EMPTY_VALUE, StyledText, TableColumn
 from leader.tui.top.past import JOB_FAILING_EVENT, StreamEvent
 
 Item = TypeVar("Item")
+OVERVIEW, ELECTIONS, NODES, SERVERS, EVENTS, JOBS = range(6)
+"""The number keys of the panes, which are also their indexes in `PANES`."""
+DURATION_TITLES = ("FOR", "LEASE LEFT", "SEEN", "MEDIAN", "P99", "ANSWERED")
 PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
 EVENT_STYLES = {"lost": "bold red", "gained": "bold green", JOB_FAILING_EVENT: "red"}
 
@@ -70,9 +77,9 @@ class DashboardPaneData:
 
 @immutable
 class DashboardPaneDefinition:
-    """A pane's name, its columns, and a function that builds its rows."""
+    """A pane's title, its columns, and a function that builds its rows."""
 
-    name: str
+    title: str
     columns: tuple[TableColumn, ...]
     rows: Callable[[DashboardPaneData], PaneRows]
 
@@ -95,8 +102,12 @@ def visible_columns(
     if pane.columns is not JOB_COLUMNS:
         return columns
     if _has_run_outside_leader(data):
-        columns[columns.index(NODE_COLUMN)] = IMPORTANT_NODE_COLUMN
-    labelled = sum(bool(job.label and job.label.narrow_text) for job in data.jobs.values())
+        columns[columns.index(NODE_COLUMN)] = replace(NODE_COLUMN, rank=1)
+    if any(job.needs_location for job in data.jobs.values()):
+        columns[columns.index(LINE_COLUMN)] = replace(LINE_COLUMN, rank=2)
+    labelled = sum(
+        bool(job.label and job.label.narrow_text and not job.short_name) for job in data.jobs.values()
+    )
     has_name = 2 * labelled > len(data.jobs) or sort_column == len(columns) - 1
     return columns if has_name else columns[:-1]
 
@@ -112,9 +123,14 @@ def _has_run_outside_leader(data: DashboardPaneData) -> bool:
     return any(run.node != leaders.get(status.election) for status in statuses for run in status.running)
 
 
-def count_jobs(matching: int, total: int) -> str:
-    """Return "15 jobs", or "2 of 15 jobs" if a filter hides some."""
-    return ("" if matching == total else f"{matching} of ") + format_count(total, "job")
+def describe_rows(pane: int, view: ClusterStatusView, matching: int, total: int) -> str:
+    """Return a table's caption: "15 jobs", "2 of 15 jobs" with a filter, or the cluster's settings."""
+    if pane == ELECTIONS:
+        changes = f" ({view.changes})" if view.changes else ""
+        lease = format_duration(view.lease_ms)
+        return printable(f"lease {lease}, generation {view.generation}{changes}, version {view.version}")
+    noun = {NODES: "node", SERVERS: "server", EVENTS: ""}.get(pane, "job")
+    return noun and ("" if matching == total else f"{matching} of ") + format_count(total, noun)
 
 
 def _row(*columns: tuple[StyledText, str | int | float]) -> DashboardPaneRow:
@@ -143,7 +159,7 @@ def _election_row(election: ElectionView) -> DashboardPaneRow:
         _duration(election.since_ms),
         _duration(election.remaining_ms if leads else None),
         _number(election.term),
-        _text(with_local_times(election.reason)),
+        _text(with_local_times(remark(election))),
     )
 
 
@@ -217,21 +233,21 @@ def _event_row(event: StreamEvent) -> DashboardPaneRow:
 def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
     label = job.label
-    # A command replaces the generated name. A mere location, which has no narrow form, only follows it.
-    name = cell(labelled_name(job.name(), label).text)
-    if label and label.narrow_text:
+    name = job.name()
+    if label and label.text:  # a command replaces the generated name
         name = cell(label.text)._replace(narrow_text=label.narrow_text)
+    name = name._replace(style=job.problem_colour if job.problem else "")
     next_run_ms = None if status.disabled else job.next_run_ms
     return _row(
         (name, name.text),
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
-        _duration(job.elapsed_ms(run) if run else None),
-        (job.next_run(prefix=""), next_run_ms or float("inf")),
+        _duration(job.result_age_ms, whole_duration(job.result_age_ms)),
+        (job.next_run(prefix="", format_ms=whole_duration), next_run_ms or float("inf")),
         _text(job.schedule),
         _text(run.node if run and run.state != "missed" else ""),
         _duration(job.duration_ms(run), job.duration(run).text),
-        _text(job.short_location),
+        _text(job.short_location, "dim"),
         _text(status.election),
         _text(status.job),
     )
@@ -248,44 +264,49 @@ def _event_rows(data: DashboardPaneData) -> PaneRows:
 def _columns(name: str, *titles: str, note: str) -> tuple[TableColumn, ...]:
     """Return the columns of a pane. A narrow terminal drops those of `titles`, from the right."""
     optional = (
-        TableColumn(title, rank, implied_value=DEFAULT_ELECTION if title == "ELECTION" else "")
+        TableColumn(
+            title,
+            rank,
+            implied_value=DEFAULT_ELECTION if title == "ELECTION" else "",
+            is_duration=title in DURATION_TITLES,
+        )
         for rank, title in enumerate(titles, 1)
     )
-    return TableColumn(name), *optional, TableColumn(note, min_width=20, is_note=True)
+    return TableColumn(name), *optional, TableColumn(note, min_width=20, is_note=True, implied_value=EMPTY_VALUE)
 
 
 NO_EVENTS = {"event": "none yet", "reason": "earlier leaderships: leader history"}
 NODE_COLUMN = TableColumn("NODE", rank=7)
-IMPORTANT_NODE_COLUMN = TableColumn("NODE", rank=1)
+LINE_COLUMN = TableColumn("LINE", rank=8)
 JOB_COLUMNS = (
     TableColumn("JOB", preferred_rank=6),
     TableColumn("RECENT", rank=2),
     TableColumn("RESULT"),
-    TableColumn("AGO", rank=1),
-    TableColumn("NEXT", rank=3),
+    TableColumn("AGO", rank=1, is_duration=True),
+    TableColumn("NEXT", rank=3, is_duration=True),
     TableColumn("SCHEDULE", rank=6),
     NODE_COLUMN,
-    TableColumn("TOOK", rank=5),
-    TableColumn("LINE", rank=8),
+    TableColumn("TOOK", rank=5, is_duration=True),
+    LINE_COLUMN,
     TableColumn("ELECTION", rank=4, implied_value=DEFAULT_ELECTION),
     TableColumn("NAME", rank=9),
 )
 PANES = (
-    DashboardPaneDefinition("all", JOB_COLUMNS, _job_rows),
+    DashboardPaneDefinition("Jobs", JOB_COLUMNS, _job_rows),
     DashboardPaneDefinition(
-        "elections",
+        "Elections",
         _columns(
             "ELECTION", "LEADER", "THIS NODE IS", "FOR", "LEASE LEFT", "TERM", note="WHY IT DOES NOT LEAD"
         ),
         lambda data: {election.election: _election_row(election) for election in data.view.elections},
     ),
     DashboardPaneDefinition(
-        "nodes",
+        "Nodes",
         _columns("NODE", "LEADS", "SEEN", "VERSION", "LOAD", note="REMARK"),
         lambda data: {node.name: _node_row(node, data.view) for node in data.view.nodes},
     ),
     DashboardPaneDefinition(
-        "servers",
+        "Redis servers",
         _columns("REDIS SERVER", "VOTE", "MEDIAN", "P99", "ANSWERED", "VERSION", note="PROBLEM"),
         lambda data: {
             instance.name: _instance_row(instance, data.view.starting_servers())
@@ -293,8 +314,8 @@ PANES = (
         },
     ),
     DashboardPaneDefinition(
-        "events", _columns("TIME", "EVENT", "ELECTION", "CAUSE", note="WHY"), _event_rows
+        "Events", _columns("TIME", "EVENT", "ELECTION", "CAUSE", note="WHY"), _event_rows
     ),
-    DashboardPaneDefinition("jobs", JOB_COLUMNS, _job_rows),
+    DashboardPaneDefinition("Jobs", JOB_COLUMNS, _job_rows),
 )
 """The panes, indexed by their number key. The first is the overview, whose table is below the header."""

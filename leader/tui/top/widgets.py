@@ -13,7 +13,8 @@ from rich.text import Text
 from textual.binding import Binding, BindingType
 from textual.color import Color
 from textual.filter import LineFilter
-from textual.geometry import Region
+from textual.geometry import Region, Size
+from textual.message import Message
 from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
@@ -22,6 +23,7 @@ from leader.cron.command_labels import DISTINCT_CHARS
 from leader.tui.job_list import MIN_DIFFERING_CHARS
 from leader.tui.table import EMPTY_VALUE, GAP, StyledText, TableColumn, TableData, TableRow
 from leader.tui.terminal import fit_columns
+from leader.tui.top.frames import FRAME_COLUMNS, FRAME_ROWS, Frame
 from leader.tui.top.lines import ScreenLine, align, clip, line_width, wrap
 from leader.tui.top.panes import PaneRows
 
@@ -30,7 +32,7 @@ NAME_SHARE = 0.4
 MIN_COMMAND_WIDTH = 12
 MAX_REMEMBERED_WIDTH = 10
 """Enough for the values that change all the time, such as durations and usual results."""
-ASCII_REPLACEMENTS = dict(zip("·✔✘▸○─│…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".+x>o-|~++++_.:-=+#@^v", strict=True))
+ASCII_REPLACEMENTS = dict(zip("·✔✘▸○●─│━┃░…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".+x>o*-|=|x~++++_.:-=+#@^v", strict=True))
 
 
 class IncrementalRepaintWidget(Widget):
@@ -86,19 +88,19 @@ def _common_prefix_width(old: ScreenLine, new: ScreenLine) -> int:
     return columns
 
 
-class HeaderWidget(IncrementalRepaintWidget):
-    """The widget that displays the header, and is as high as that."""
+class LinesWidget(IncrementalRepaintWidget):
+    """A widget that displays finished lines, such as the header, and is as high as those."""
 
-    _header: Sequence[ScreenLine] = ()
+    _content: Sequence[ScreenLine] = ()
 
     def show(self, lines: Sequence[ScreenLine], *, dimmed: bool) -> None:
         """Display these lines."""
-        self._header, self.styles.height = lines, len(lines)
+        self._content, self.styles.height = lines, len(lines)
         self.draw(dimmed=dimmed)
 
     def build_lines(self) -> Sequence[ScreenLine]:
         """Return the last lines; the application renders new ones after a resize."""
-        return self._header
+        return self._content
 
 
 class LiveTable(IncrementalRepaintWidget, can_focus=True):
@@ -116,6 +118,9 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         Binding("end,G", "move(1000000)", show=False),
     ]
 
+    class CursorMoved(Message):
+        """The user has selected another row."""
+
     def __init__(self, *, has_cursor: bool = True, id: str | None = None) -> None:  # noqa: A002 - Textual's name
         super().__init__(id=id)
         self.can_focus = has_cursor
@@ -127,6 +132,7 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         self._rows: PaneRows = {}
         self._keys: list[str] = []
         self._caption = ""
+        self._frame: Frame | None = None
         self._widest: list[tuple[str, StyledText]] = []
         """The widest cell that each column has shown, with the key of its row."""
         self._min_name_width = 1
@@ -146,15 +152,17 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         dimmed: bool = False,
         initial_key: str = "",
         caption: str = "",
+        frame: Frame | None = None,
     ) -> None:
         """Replace the rows. Until the user presses a key, the cursor is on `initial_key` or at the top.
 
-        `caption` follows the last visible row.
+        `caption` follows the last visible row, unless there is a `frame`.
         """
         key, index = (self.selected, self._cursor) if self._follows_row and self._keys else (initial_key, 0)
         if columns != self._columns:
             self._widest = [("", StyledText(EMPTY_VALUE))] * len(columns)
         self._columns, self._rows, self._keys, self._caption = columns, rows, list(rows), caption
+        self._frame = frame
         self._cursor = self._keys.index(key) if key in rows else max(0, min(index, len(rows) - 1))
         self.draw(dimmed=dimmed)
 
@@ -166,18 +174,35 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         """Move the cursor."""
         self._cursor = max(0, min(self._cursor + by, len(self._rows) - 1))
         self.draw(dimmed=self.dimmed)
+        self.post_message(self.CursorMoved())
 
     def action_page(self, by: int) -> None:
         """Move the cursor by whole pages."""
-        self.action_move(by * max(1, self.size.height - 2))
+        self.action_move(by * max(1, self._inner_size.height - 1))
+
+    @property
+    def _inner_size(self) -> Size:
+        """The space for the column titles and the rows."""
+        width, height = self.size
+        if self._frame:
+            return Size(max(1, width - FRAME_COLUMNS), height - FRAME_ROWS)
+        has_footer = self.can_focus and bool(self._caption or len(self._rows) >= height)
+        return Size(width, height - has_footer)
 
     def build_lines(self) -> Sequence[ScreenLine]:
-        """Build the header, the visible rows around the cursor, and the footer."""
+        """Build the table with its frame or its footer. Both say how many rows are out of view."""
         if not self._columns:
             return ()
-        height, width = max(1, self.size.height - 1), self.size.width
-        if self.can_focus and (self._caption or len(self._rows) > height):
-            height = max(1, height - 1)  # for the footer
+        height = max(1, self._inner_size.height - 1)
+        lines = self._table_lines(self._inner_size.width, height)
+        hidden = ("↑", self._top, "above"), ("↓", len(self._rows) - self._top - height, "below")
+        marks = StyledText(GAP.join(f"{arrow} {count} {side}" for arrow, count, side in hidden if count > 0))
+        if self._frame:
+            return self._frame._replace(footer=marks).around(lines, *self.size)
+        return [*lines, (StyledText(self._caption and self._caption + GAP, "dim"), marks)]
+
+    def _table_lines(self, width: int, height: int) -> list[ScreenLine]:
+        """Build the column titles, and up to `height` rows around the cursor."""
         self._top = max(self._cursor - height + 1, min(self._top, self._cursor, len(self._rows) - height), 0)
         by_key = {key: self._rows[key].cells for key in self._keys[self._top : self._top + height]}
         self._update_widest(by_key)
@@ -190,12 +215,10 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         table.rows = [tuple(cell for _, cell in self._widest), *visible]
         rows = [tuple(StyledText(column.title) for column in self._columns), *visible]
         widths = fit_columns(table, width)
-        if self._columns[-1].is_note and widths != (full := fit_columns(table, sys.maxsize)):
-            cells = [[row[index] for index in full] for row in rows]
-            if wrapped := self._wrapped_lines(cells, list(full.values())):
-                return wrapped
-        lines = (align((row[index] for index in widths), widths.values())[:-1] for row in rows)
-        return [*self._highlight([[clip(line, width)] for line in lines]), self._footer(len(visible))]
+        full = fit_columns(table, sys.maxsize) if self._columns[-1].is_note else widths
+        if widths != full and (wrapped := self._wrapped_lines(rows, full)):
+            return wrapped
+        return self._highlight([[clip(align(row, self._columns, widths)[:-1], width)] for row in rows])
 
     def _update_widest(self, visible: Mapping[str, TableRow]) -> None:
         """Remember each column's widest cell, so that scrolling and countdowns do not move the columns.
@@ -211,41 +234,33 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
                 cells.append((widest_key, hidden.cells[index]))
             self._widest[index] = max(cells, key=lambda pair: cell_len(pair[1].text.strip(EMPTY_VALUE)))
 
-    def _footer(self, visible_count: int) -> ScreenLine:
-        """Return the caption, and how many rows are hidden in each direction."""
-        hidden = ("↑", self._top, "above"), ("↓", len(self._rows) - self._top - visible_count, "below")
-        marks = GAP.join(f"{arrow} {count} {side}" for arrow, count, side in hidden if count)
-        return StyledText(self._caption and self._caption + GAP, "dim"), StyledText(marks)
-
-    def _wrapped_lines(
-        self, table: Sequence[Sequence[StyledText]], widths: Sequence[int]
-    ) -> list[ScreenLine]:
+    def _wrapped_lines(self, table: Sequence[TableRow], widths: Mapping[int, int]) -> list[ScreenLine]:
         """Render a table that is too wide by continuing each row on extra lines.
 
         Return an empty list if the result does not fit in the widget.
         """
-        ends = accumulate(width + len(GAP) for width in widths)
-        count = sum(end - len(GAP) <= self.size.width for end in ends)
-        if not count or len(self._rows) >= self.size.height:
+        (width, height), indexes = self._inner_size, list(widths)
+        ends = accumulate(size + len(GAP) for size in widths.values())
+        count = sum(end - len(GAP) <= width for end in ends)
+        if not count or len(self._rows) >= height:
             return []
-        rows = []
-        for cells in table:
-            line = (*align(cells[:-1], widths[:-1]), cells[-1])
-            if count == len(cells) - 1 and line_width(line) <= self.size.width:
-                rows.append([line])
+        fitting, rows = {index: widths[index] for index in indexes[:count]}, []
+        for row in table:
+            start, rest = align(row, self._columns, fitting), [row[index] for index in indexes[count:]]
+            if len(rest) == 1 and line_width((*start, *rest)) <= width:
+                rows.append([(*start, *rest)])
                 continue
-            rest = GAP.join(cell.text for cell in cells[count:] if cell.text != EMPTY_VALUE)
-            parts = wrap(rest, max(1, self.size.width - len(GAP))) if rest else []
-            more = ((StyledText(GAP + part, cells[-1].style),) for part in parts)
-            rows.append([align(cells[:count], widths[:count])[:-1], *more])
-        return self._highlight(rows) if sum(map(len, rows)) <= self.size.height else []
+            text = GAP.join(cell.text for cell in rest if cell.text != EMPTY_VALUE)
+            parts = wrap(text, max(1, width - len(GAP))) if text else []
+            rows.append([start[:-1], *((StyledText(GAP + part, rest[-1].style),) for part in parts)])
+        return self._highlight(rows) if sum(map(len, rows)) <= height else []
 
     def _highlight(self, rows: list[list[ScreenLine]]) -> list[ScreenLine]:
         """Flatten the table rows into screen lines, highlighting the header and the selected row."""
-        rows[0] = [_styled(line, "bold underline not dim") for line in rows[0]]
+        rows[0] = [_styled(line, "bold" if self._frame else "bold underline not dim") for line in rows[0]]
         if self.can_focus and self._rows:
-            index = 1 + self._cursor - self._top
-            padded = ((*line, StyledText(" " * (self.size.width - line_width(line)))) for line in rows[index])
+            index, width = 1 + self._cursor - self._top, self._inner_size.width
+            padded = ((*line, StyledText(" " * (width - line_width(line)))) for line in rows[index])
             rows[index] = [_styled(line, "reverse not dim") for line in padded]
         return [line for row in rows for line in row]
 

@@ -82,10 +82,11 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .tiles { grid-template-columns: repeat(3, 1fr) }
   .charts { display: flex }
   .charts section { flex: 1 }
-  th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
-  .jobs th, .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
+  th, .jobs td:not(:first-child, [data-title=Schedule], [data-title=Line]),
+  .notes td:not(:last-child) { overflow-wrap: normal }
+  .jobs :is(th, [data-title^=Recent], [data-title=Result], [data-title^=Next]) { white-space: nowrap }
   .jobs td:first-child { min-width: 12rem }
-  .jobs td:nth-child(7) { max-width: 15rem }
+  .jobs td[data-title=Schedule] { max-width: 15rem }
   .jobs td:first-child, .jobs small { max-width: 17rem }
   .notes td:last-child { min-width: 15rem }
 }
@@ -106,22 +107,22 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .jobs tr { display: grid; grid: "job job result" "marks last next" / auto 1fr auto; gap: 0 .5rem }
   .jobs td { overflow: hidden; text-overflow: ellipsis; white-space: nowrap; font-size: 13px }
   .jobs td:first-child { grid-area: job; font-size: inherit }
-  .jobs td:nth-child(2) { grid-area: marks; font-size: 11px; line-height: 20px }
-  .jobs td:nth-child(3) { grid-area: result; font-size: inherit; text-align: right }
-  .jobs td:nth-child(4) { grid-area: last }
-  .jobs td:nth-child(6) { grid-area: next; text-align: right }
-  .jobs td:is(:nth-child(5), :nth-child(7)) { display: none }
+  .jobs td[data-title^=Recent] { grid-area: marks; font-size: 11px; line-height: 20px }
+  .jobs td[data-title=Result] { grid-area: result; font-size: inherit; text-align: right }
+  .jobs td[data-title^=Last] { grid-area: last }
+  .jobs td[data-title^=Next] { grid-area: next; text-align: right }
+  .jobs td:is([data-title=Took], [data-title=Schedule]) { display: none }
   .jobs small { white-space: normal }
   .jobs .election { display: inline; margin-left: .5em; white-space: nowrap }
   small { font-weight: normal }
 }
 @media not (max-width: 72rem) {
-  .jobs td:nth-child(3) { min-width: 10.5vw; white-space: normal }
+  .jobs td[data-title=Result] { min-width: 10.5vw; white-space: normal }
   .unwrapped { display: block; width: max-content; max-width: min(15vw, 15rem) }
   .location { display: inline-grid; grid-template-columns: minmax(3rem, auto) auto; white-space: nowrap }
   .location span { overflow: hidden; text-overflow: ellipsis }
 }
-@media (max-width: 72rem) { .jobs :is(th, td):last-child { display: none } }
+@media (max-width: 72rem) { .jobs [data-title=Line] { display: none } }
 @media (max-width: 30rem) { svg .duration { font-size: 9px } .day tspan { display: none } }
 """
 SCRIPT = """

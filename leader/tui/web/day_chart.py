@@ -4,17 +4,17 @@ Each kind of mark has its own shape, so none depends on its colour. What is not 
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, partial
 from itertools import pairwise
 
-from leader.base.durations import MINUTE_MS, SECOND_MS
+from leader.base.durations import MINUTE_MS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ElectionView
-from leader.election.rules.events import LeadershipEndCause
-from leader.model.cluster_state import parse_utc
 from leader.model.day_summary import DaySummary, SlotMark, first_slot_ms
 from leader.tui.formatting import has_only_default, short_duration
 from leader.tui.job_list import JobStatusPresenter, run_mark
 from leader.tui.local_time import local_time
+from leader.tui.timeline import PeriodKind, leadership_periods
 from leader.tui.web.day_axis import DayAxis
 from leader.tui.web.markup import Html, element, join, legend
 from leader.tui.web.model import WebPageData, WebPageQuery
@@ -25,7 +25,8 @@ BARS = {
     SlotMark.SLOW: ("yellow", 1.0, 17),
 }
 """Each bar's class, its share of a slot's width, and its height in a row of 20 pixels."""
-MAX_BANDS, MAX_LEADERSHIPS, MAX_GAPS = 5, 100, 5
+MAX_BANDS, MAX_GAPS = 5, 5
+LOST_RUN_MARK = "?"
 MIN_SPAN_PERCENT = 0.4
 MIN_LABELLED_PERCENT = 4
 MAX_BAR_PERCENT = 2
@@ -60,13 +61,20 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
     edges = pairwise(map(axis.percent, axis.slot_edges_ms()))
     slots = [(left, min(right - left, MAX_BAR_PERCENT)) for left, right in edges]
     shapes = {mark: [_shape(mark, *slot) for slot in slots] for mark in SlotMark if mark}
-    for job in jobs:
+    lost_runs = cache(partial(_lost_runs, axis=axis, positions=shapes[SlotMark.MISSED]))
+    lost_times = [data.possibly_lost_runs.get((job.status.job, job.status.election), ()) for job in jobs]
+    for job, times_ms in zip(jobs, lost_times, strict=True):
         link = element(
             "a", printable(job.title), href=query.job_url(job.status.job), title=printable(job.title)
         )
-        rows += link, element("svg", gaps, *_runs(job, summary, axis, shapes), role="img")
+        rows += (
+            link,
+            element("svg", gaps, *_runs(job, summary, axis, shapes), lost_runs(times_ms), role="img"),
+        )
     yield element("div", *rows, class_="day")
     samples = {_name(mark): _marks(mark, [_shape(mark, 33, 33)]) for mark in reversed(SlotMark) if mark}
+    if any(lost_times):
+        samples["may be lost"] = element("text", LOST_RUN_MARK, x="50%", y=15, class_="yellow symbols")
     for name, style in (("no leader", "nobody"), ("unknown", "unknown")):
         samples[name] = element("rect", width=16, height=20, class_=style)
     entries = (join([element("svg", shape, class_="sample"), name]) for name, shape in samples.items())
@@ -100,34 +108,19 @@ def _span(
     )
 
 
-def _band(data: WebPageData, election: ElectionView, axis: DayAxis) -> list[Html]:
-    """Draw the leaderships over an unknown background, and over them the periods without a leader."""
-    now_ms, view = data.problems.now_ms, data.view
-    known_until_ms = now_ms
-    if election.unknown:  # the history still calls its last leadership current
-        ages_ms = sorted(now_ms if s.answered_ms_ago is None else s.answered_ms_ago for s in view.instances)
-        known_until_ms -= max(ages_ms[: view.majority], default=0)
-    entries = [entry for entry in data.history.leaderships if entry.election == election.election]
-    led, vacant = [], [_span("unknown", known_until_ms, now_ms, axis)]
-    for index, entry in enumerate(entries[:MAX_LEADERSHIPS]):
-        began_ms, ended_ms = parse_utc(entry.began), parse_utc(entry.ended) if entry.ended else known_until_ms
-        # An agent that was down dates the end to its own return, although other nodes may have led since.
-        was_down = (
-            entry.cause == LeadershipEndCause.EXPIRED
-            and entry.node == view.node
-            and index
-            and entry.gap_ms is None
-        )
-        is_unseen = was_down or entry.cause == LeadershipEndCause.UNSEEN
-        node, end = printable(entry.node), "an unknown time" if is_unseen else local_time(ended_ms)
-        title, style = f"{node} led from {local_time(began_ms)} to {end}", "unseen" if is_unseen else "led"
-        led.append(_span(style, began_ms, ended_ms, axis, title, label=f"{node}?" if is_unseen else node))
-        is_vacant_now = not (index or election.leader or election.unknown or is_unseen)
-        gap_ms = now_ms - ended_ms if is_vacant_now else entry.gap_ms or 0
-        if gap_ms >= SECOND_MS:  # a hand-over takes less
-            title = f"no leader for {short_duration(gap_ms)} from {local_time(ended_ms)}"
-            vacant.append(_span("nobody", ended_ms, ended_ms + gap_ms, axis, title))
-    return [_span("unknown", 0, now_ms, axis), *reversed(led), *vacant]
+def _band(data: WebPageData, election: ElectionView, axis: DayAxis) -> Iterator[Html]:
+    """Draw an election's periods over an unknown background."""
+    yield _span("unknown", 0, axis.now_ms, axis)
+    for period in leadership_periods(data.view, election, data.history.leaderships, axis.now_ms):
+        node, since = printable(period.node), local_time(period.since_ms)
+        title, label = "", ""
+        if period.kind is PeriodKind.LED:
+            title, label = f"{node} led from {since} to {local_time(period.until_ms)}", node
+        elif period.kind is PeriodKind.UNSEEN:
+            title, label = f"{node} led from {since} to an unknown time", f"{node}?"
+        elif period.kind is PeriodKind.NOBODY:
+            title = f"no leader for {short_duration(period.until_ms - period.since_ms)} from {since}"
+        yield _span(period.kind, period.since_ms, period.until_ms, axis, title, label=label)
 
 
 def _gaps(summary: DaySummary, axis: DayAxis) -> Iterator[Html]:
@@ -155,6 +148,18 @@ def _runs(
         latest.append(f"{_name(mark)}: last around {local_time(last_ms, '%H:%M')}")
         yield _marks(mark, [shapes[mark][slot] for slot in slots])
     yield element("title", "; ".join(reversed(latest)) or "no known runs")
+
+
+def _lost_runs(times_ms: Sequence[int], axis: DayAxis, positions: Sequence[str]) -> Html:
+    """Mark the slots of an `is-leader` job's reported runs. The axis may begin after some of them."""
+    times_ms = [at_ms for at_ms in times_ms if axis.since_ms <= at_ms <= axis.now_ms]
+    if not times_ms:
+        return Html()
+    first_ms = first_slot_ms(axis.now_ms, axis.slot_ms)
+    slots = sorted({(at_ms - first_ms) // axis.slot_ms for at_ms in times_ms})
+    title = element("title", f"may be lost: last at {local_time(max(times_ms), '%H:%M')}")
+    x = " ".join(positions[slot] for slot in slots)
+    return element("text", title, LOST_RUN_MARK * len(slots), x=x, y=15, class_="yellow symbols")
 
 
 def _shape(mark: SlotMark, left: float, max_width: float) -> str:

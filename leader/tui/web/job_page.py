@@ -20,7 +20,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     if not data.jobs.jobs:
         yield element("p", f"This node knows no job “{printable(query.job)}”.")
     problems = data.problems.problems
-    for job in summarize_jobs(data.jobs, problems, data.scanned_leaders, data.annotations, with_hidden=True):
+    for job in summarize_jobs(data.jobs, problems, data.scanned_leaders, data.annotations, is_one_name=True):
         status = job.status
         yield element("h2", printable(f"Job {job.title}"))
         state_lines = job_state_lines(job)

@@ -60,11 +60,19 @@ def legend(entries: Iterable[str]) -> Html:
     return element("div", *(element("span", entry) for entry in entries), class_="inline-list dim")
 
 
-def table(name: str, titles: Sequence[str], rows: Iterable[Sequence[StyledText | Html]]) -> Html:
-    """Return a table with the class `name`. Each cell repeats its column's title for the phone layout."""
-    header = element("tr", *[element("th", title, scope="col") for title in titles])
-    body = [element("tr", *map(_cell, titles, row)) for row in rows]
-    return element("table", element("thead", header), element("tbody", *body), class_=name)
+def table(name: str, titles: Sequence[str], rows: Sequence[Sequence[StyledText | Html]]) -> Html:
+    """Return a table with the class `name`, without the columns that are empty in every row.
+
+    Each cell repeats its column's title, for the phone layout and for the style sheet.
+    """
+    used = [index for index in range(len(titles)) if any(_has_value(row[index]) for row in rows)]
+    header = [element("th", titles[index], scope="col", data_title=titles[index]) for index in used]
+    body = [element("tr", *[_cell(titles[index], row[index]) for index in used]) for row in rows]
+    return element("table", element("thead", element("tr", *header)), element("tbody", *body), class_=name)
+
+
+def _has_value(content: StyledText | Html) -> bool:
+    return isinstance(content, Html) or content.text != EMPTY_VALUE
 
 
 def _cell(title: str, content: StyledText | Html) -> Html:
@@ -75,11 +83,9 @@ def _cell(title: str, content: StyledText | Html) -> Html:
 
 
 def table_section(title: str, data: TableData, name: str = "") -> Html:
-    """Return a heading and a terminal table without its empty columns; nothing if it has no rows."""
+    """Return a heading and a terminal table; nothing if it has no rows."""
     if not data.rows:
         return Html()
-    used = [i for i in range(len(data.columns)) if any(row[i].text != EMPTY_VALUE for row in data.rows)]
-    titles = [data.columns[index].title.capitalize() for index in used]
-    rows = ([row[index] for index in used] for row in data.rows)
-    name = "notes" if data.columns[used[-1]].is_note else name
-    return join([element("h2", title), table(name, titles, rows)])
+    has_notes = data.columns[-1].is_note and any(_has_value(row[-1]) for row in data.rows)
+    titles = [column.title.capitalize() for column in data.columns]
+    return join([element("h2", title), table("notes" if has_notes else name, titles, data.rows)])

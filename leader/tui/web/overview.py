@@ -17,11 +17,12 @@ from leader.tui.job_list import (
     run_mark,
     summarize_jobs,
 )
-from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, problem_colour, unlisted_problem
+from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
 from leader.tui.safeguards import safeguard_table
 from leader.tui.services import service_lines
 from leader.tui.status import election_table, headline, instance_table, node_table, quorum_line, summary_lines
 from leader.tui.table import StyledText
+from leader.tui.verdict import with_short_names
 from leader.tui.web.day_chart import day_chart
 from leader.tui.web.markup import Html, badge, element, join, legend, start_tag, styled, table, table_section
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
@@ -115,10 +116,11 @@ def _job_section(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     query = replace(query, page=min(query.page, 1 + (len(jobs) - 1) // JOBS_PER_PAGE))
     start = (query.page - 1) * JOBS_PER_PAGE
     shown = jobs[start : start + JOBS_PER_PAGE]
-    rows = (_job_row(job, query, with_election=has_several_elections) for job in shown)
+    rows = [_job_row(job, query, with_election=has_several_elections) for job in shown]
     pagination = _pagination(query, start, len(jobs))
     yield from (pagination, table("jobs", JOB_TITLES, rows), pagination)
-    yield legend([*RUN_MARKS_LEGEND.split("  "), "(newest last)"])
+    if any(job.status.recent for job in shown):
+        yield legend([*RUN_MARKS_LEGEND.split("  "), "(newest last)"])
     if any(job.is_untracked for job in shown):
         yield element("p", UNTRACKED_NOTE, class_="dim")
     yield from day_chart(data, shown, query)
@@ -152,12 +154,17 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
     status = job.status
     notes = (
         StyledText(f"election {status.election}" if with_election else "", "dim election"),
-        StyledText(unlisted_problem(job), problem_colour(job)),
+        StyledText(
+            with_short_names(unlisted_problem(job), {status.job: job.displayed_name}), job.problem_colour
+        ),
         StyledText(job.describe_disable(), NOTE_STYLE),
         StyledText(DIFFERENCE_NOTE if job.difference else "", NOTE_STYLE),
     )
     link = element(
-        "a", printable(status.job), href=query.job_url(status.job), class_="bold" if job.problem else ""
+        "a",
+        printable(job.displayed_name),
+        href=query.job_url(status.job),
+        class_="bold" if job.problem else "",
     )
     marks = element("span", *map(_run_mark, reversed(job.recent_states)), class_="marks")
     group = _group_label(job)

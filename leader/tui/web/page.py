@@ -1,11 +1,12 @@
 """The web page's document: the verdict and who leads, followed by the overview or by one job."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from leader.problems.model import MAX_LISTED_NAMES, Problem
 from leader.tui.formatting import NOTE_STYLE, cell
+from leader.tui.job_list import short_names
 from leader.tui.jobs import cluster_warnings
 from leader.tui.local_time import local_time
 from leader.tui.verdict import (
@@ -56,22 +57,24 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
 
 def _verdict_paragraphs(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     """Describe the problems. Only the worst problem is bold and has its command."""
-    messages = verdict_messages(data.verdict)
+    names = short_names(data.jobs.jobs) if data.problems.problems else {}
+    messages = verdict_messages(replace(data.verdict, short_names=names))
     for message in messages:
         if message.problem is None:
             yield element("p", message.text, class_="remedy dim")
             continue
         is_worst = message is messages[0]
         style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
-        yield element(
-            "p", _with_links(message.problem, message.terminal_text(data.view), data, query), class_=style
-        )
+        text = _with_links(message.problem, message.terminal_text(data.view), data, query, names)
+        yield element("p", text, class_=style)
         yield from (element("p", detail, class_="remedy") for detail in message.details)
         if is_worst and message.command:
             yield element("p", "run ", element("code", message.command), class_="remedy")
 
 
-def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQuery) -> str:
+def _with_links(
+    problem: Problem, text: str, data: WebPageData, query: WebPageQuery, names_shown: Mapping[str, str]
+) -> str:
     """Link a problem to its jobs: where its sentence names them, or else after it."""
     at_line = (
         job.job
@@ -80,9 +83,8 @@ def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQu
         if f"{line.file}:{line.number}" == problem.location
     )
     names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
-    links = {
-        name: element("a", cell(name).text, href=query.job_url(name)) for name in names[:MAX_LISTED_NAMES]
-    }
+    shown = {names_shown.get(name, name): name for name in names[:MAX_LISTED_NAMES]}
+    links = {text: element("a", cell(text).text, href=query.job_url(name)) for text, name in shown.items()}
     any_name = "|".join(map(re.escape, links))
     words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w-])", text)]
     return join([*words, *(part for link in links.values() for part in (" → ", link))])

@@ -1,0 +1,73 @@
+"""An election's history as periods on a time axis, which `leader top` and the web page draw."""
+
+from collections.abc import Iterable
+from enum import StrEnum
+from itertools import islice
+from typing import NamedTuple
+
+from leader.base.durations import SECOND_MS
+from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, LeadershipPeriodView
+from leader.election.rules.events import LeadershipEndCause
+from leader.model.cluster_state import parse_utc
+
+MAX_LEADERSHIPS = 100
+MAX_HANDOVER_MS = SECOND_MS
+"""A shorter gap between two leaderships is not shown as a period without a leader."""
+
+
+class PeriodKind(StrEnum):
+    """What this node knows about a period. The values are also classes of the page's style sheet."""
+
+    LED = "led"
+    UNSEEN = "unseen"
+    """The node began to lead, but it may have stopped at any time in the period."""
+    NOBODY = "nobody"
+    UNKNOWN = "unknown"
+
+
+class Period(NamedTuple):
+    """A part of the time axis. `node` is its leader, if it has one."""
+
+    kind: PeriodKind
+    since_ms: int
+    until_ms: int
+    node: str = ""
+
+
+def leadership_periods(
+    view: ClusterStatusView, election: ElectionView, leaderships: Iterable[LeadershipPeriodView], now_ms: int
+) -> list[Period]:
+    """Return the periods in drawing order: the leaderships, oldest first, and then the times without one.
+
+    A short gap is drawn wider than it was, so it must come last. Any time that no period covers is unknown.
+    """
+    known_until_ms = now_ms
+    if election.unknown:  # the history still calls its last leadership current
+        ages_ms = sorted(now_ms if s.answered_ms_ago is None else s.answered_ms_ago for s in view.instances)
+        known_until_ms -= max(ages_ms[: view.majority], default=0)
+    entries = (entry for entry in leaderships if entry.election == election.election)
+    led, vacant = [], [Period(PeriodKind.UNKNOWN, known_until_ms, now_ms)] if election.unknown else []
+    for index, entry in enumerate(islice(entries, MAX_LEADERSHIPS)):
+        began_ms, ended_ms = parse_utc(entry.began), parse_utc(entry.ended) if entry.ended else known_until_ms
+        # An agent that was down dates the end to its own return, although other nodes may have led since.
+        was_down = (
+            entry.cause == LeadershipEndCause.EXPIRED
+            and entry.node == view.node
+            and index
+            and entry.gap_ms is None
+        )
+        is_unseen = was_down or entry.cause == LeadershipEndCause.UNSEEN
+        led.append(Period(PeriodKind.UNSEEN if is_unseen else PeriodKind.LED, began_ms, ended_ms, entry.node))
+        is_vacant_now = not (index or election.leader or election.unknown or is_unseen)
+        gap_ms = now_ms - ended_ms if is_vacant_now else entry.gap_ms or 0
+        if gap_ms >= MAX_HANDOVER_MS:
+            vacant.append(Period(PeriodKind.NOBODY, ended_ms, ended_ms + gap_ms))
+    return [*reversed(led), *vacant]
+
+
+def led_for_ms(election: ElectionView, leaderships: Iterable[LeadershipPeriodView]) -> int | None:
+    """Return for how long an election's leader has led, or None if that is unknown."""
+    newest = next((entry for entry in leaderships if entry.election == election.election), None)
+    if newest and (newest.node, newest.ended) == (election.leader, ""):
+        return newest.lasted_ms  # unlike the role, this outlasts a reload
+    return election.since_ms if election.role is ElectionRole.HOLDER else None

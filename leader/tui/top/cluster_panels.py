@@ -1,0 +1,175 @@
+"""The panels Nodes and Redis servers. Each lists its problems first, and counts what does not fit."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from leader.base.plurals import format_count
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView, NodeView, RedisServerView
+from leader.tui.formatting import cell, whole_duration
+from leader.tui.local_time import with_local_times
+from leader.tui.status import NodeEligibilityState, is_observer, node_state
+from leader.tui.table import StyledText
+from leader.tui.terminal import truncate
+from leader.tui.top.frames import FRAME_COLUMNS, NO_TEXT, Frame, grid, side_by_side
+from leader.tui.top.layout import MIN_WIDTH_FOR_DETAILS, Layout
+from leader.tui.top.lease_lines import voting_servers
+from leader.tui.top.lines import ScreenLine
+
+NODES_SHARE = 0.45
+"""A server's line is longer than a node's, since it also names the leader."""
+
+
+class _Row(NamedTuple):
+    has_fault: bool
+    cells: ScreenLine
+
+
+def cluster_panels(view: ClusterStatusView, layout: Layout) -> list[ScreenLine]:
+    """Draw both panels side by side."""
+    has_details = layout.width >= MIN_WIDTH_FOR_DETAILS
+    width = layout.width // 2 if has_details else int(NODES_SHARE * layout.width)
+    return side_by_side(
+        _node_panel(view, width, layout, has_details=has_details),
+        _server_panel(view, layout.width - width, layout, has_details=has_details),
+    )
+
+
+def _count_hidden(faults: Sequence[bool], healthy: str) -> StyledText:
+    """Count the rows that do not fit, given whether each has a fault."""
+    if count := sum(faults):
+        return StyledText(f"{len(faults)} more, {count} with a problem", "yellow")
+    return StyledText(f"{len(faults)} more{healthy}" if faults else "", "dim")
+
+
+def _name(name: str, width: int, style: str = "") -> StyledText:
+    """Shorten a name in the middle, because host names often differ only at one end."""
+    name = printable(name)
+    if len(name) > width and name.isascii():
+        name = f"{name[: width // 2]}…{name[len(name) - (width - 1) // 2 :]}"
+    return StyledText(truncate(name, width), style)
+
+
+# Nodes.
+
+
+def _node_panel(
+    view: ClusterStatusView, width: int, layout: Layout, *, has_details: bool
+) -> list[ScreenLine]:
+    leaders = [election.leader for election in view.elections]
+    faults = {node.name: _has_fault(view, node) for node in view.nodes}
+    is_crowded = len(view.nodes) > layout.cluster_lines
+
+    def rank(node: NodeView) -> tuple[bool, ...]:
+        # While all nodes fit, a change of leader moves no row.
+        return not faults[node.name], *(
+            (node.name not in leaders, node.name != view.node) if is_crowded else ()
+        )
+
+    nodes = sorted(view.nodes, key=rank)
+    shown, hidden = nodes[: layout.cluster_lines], nodes[layout.cluster_lines :]
+    name_width = (width - FRAME_COLUMNS) // (3 if has_details else 2)
+    rows = [
+        (
+            _name(node.name, name_width, "bold" if node.name == view.node else ""),
+            *_node_cells(view, node, leaders.count(node.name), has_details=has_details),
+        )
+        for node in shown
+    ]
+    note = StyledText(format_count(len(nodes), "node"), "dim")
+    footer = _count_hidden(
+        [faults[node.name] for node in hidden], ", all fine" if view.tolerates >= 0 else ""
+    )
+    frame = Frame("2", "Nodes", note, footer, "yellow" if any(faults.values()) else "")
+    return frame.around(grid(rows), width, layout.cluster_rows)
+
+
+def _is_unknown(view: ClusterStatusView, node: NodeView) -> bool:
+    """Return whether this node cannot tell another's state. Without a majority, all would look silent."""
+    return view.tolerates < 0 and node.name != view.node
+
+
+def _has_fault(view: ClusterStatusView, node: NodeView) -> bool:
+    # A node that is ready has a reason if its cron has a fault.
+    is_ready = node_state(node, view.lease_ms) is NodeEligibilityState.READY and not node.reason
+    return not (is_ready or _is_unknown(view, node))
+
+
+def _node_cells(view: ClusterStatusView, node: NodeView, led_count: int, *, has_details: bool) -> ScreenLine:
+    """Return the node's state, followed by its reason, or else by its load and memory."""
+    if _is_unknown(view, node):
+        return StyledText("unknown", "dim"), NO_TEXT
+    if node.seen_ms_ago >= view.lease_ms:  # all else that it has published may be out of date
+        return (StyledText(f"silent for {whole_duration(node.seen_ms_ago)}", "bold yellow"),)
+    state = node_state(node, view.lease_ms)
+    if state is not NodeEligibilityState.READY:
+        role = StyledText(state, "bold yellow")
+    elif led_count:
+        role = StyledText("leads" if len(view.elections) == 1 else f"leads {led_count}", "bold green")
+    elif node.reason:
+        return (cell(with_local_times(node.reason), "yellow"),)
+    else:
+        role = StyledText("observer", "dim") if is_observer(node.roles) else StyledText("ready")
+    if node.reason:
+        return role, cell(with_local_times(node.reason), "yellow")
+    details: list[str] = []
+    if has_details and node.vitals:
+        details += f"load {node.vitals.load_per_cpu:4.2f}", f"memory {node.vitals.memory_percent:2.0f}%"
+    return role, StyledText("  ".join([*details, *["this node"] * (node.name == view.node)]), "dim")
+
+
+# Redis servers.
+
+
+def _server_panel(
+    view: ClusterStatusView, width: int, layout: Layout, *, has_details: bool
+) -> list[ScreenLine]:
+    voters = [voting_servers(view, election) for election in view.elections]
+    starting, name_width = view.starting_servers(), (width - FRAME_COLUMNS) * 2 // 5
+    rows = []
+    for server in view.instances:
+        cells: ScreenLine
+        if fault := _server_fault(server, view.lease_ms, is_starting=server.name in starting):
+            cells = (cell(fault, "yellow" if view.tolerates >= 0 else "red"),)
+        else:
+            vote = _vote(view, sum(server.name in names for names in voters), name_width - len("votes for"))
+            cells = vote, _latency(server, has_details=has_details)
+        rows.append(_Row(bool(fault), (_name(server.name, name_width), *cells)))
+    rows.sort(key=lambda row: not row.has_fault)
+    has_fault = any(row.has_fault for row in rows)
+    colour = "red" if view.tolerates < 0 else "yellow" if has_fault else ""
+    # A server that has just started counts as responding, but another failure would still end the lease.
+    spare = view.tolerates - len(starting)
+    note = "no majority" if view.tolerates < 0 else f"{spare} more may fail" if spare > 0 else "no spare"
+    footer = _count_hidden([row.has_fault for row in rows[layout.cluster_lines :]], ", all fine")
+    frame = Frame(
+        "3", "Redis servers", StyledText(note, f"bold {colour}" if colour else "dim"), footer, colour
+    )
+    return frame.around(grid([row.cells for row in rows[: layout.cluster_lines]]), width, layout.cluster_rows)
+
+
+def _server_fault(server: RedisServerView, lease_ms: int, *, is_starting: bool) -> str:
+    """Describe what is wrong with a server, or return "". The header and pane 3 have the cause."""
+    if server.votes and not server.problem:
+        return "cannot vote yet" if is_starting else ""
+    if server.answered_ms_ago is None:
+        return "no vote so far"
+    if 2 * server.answered_ms_ago >= lease_ms:
+        return f"silent for {whole_duration(server.answered_ms_ago)}"
+    return "has a problem" if server.votes else "no vote"
+
+
+def _vote(view: ClusterStatusView, count: int, name_width: int) -> StyledText:
+    """Describe the votes of a working server, which votes for the leaders of `count` elections."""
+    if not count:
+        return StyledText("responds")
+    if len(view.elections) > 1:
+        return StyledText(f"{count} of {len(view.elections)} votes")
+    return StyledText(f"votes for {_name(view.elections[0].leader, name_width).text}")
+
+
+def _latency(server: RedisServerView, *, has_details: bool) -> StyledText:
+    if server.round_trip_ms is None:
+        return NO_TEXT
+    p99 = f"  p99 {server.round_trip_p99_ms or 0:5.1f} ms" if has_details else ""
+    return StyledText(f"{server.round_trip_ms:4.1f} ms{p99}", "dim")
