@@ -5,14 +5,18 @@ Read `main.py` first, which dispatches the commands and handles all exceptions.
 
 COMMAND_GROUPS = {
     "Every day": {
+        "is-leader": ("leader.cli.quick_help", "Exit 0 only if this node leads now."),
+        "top": ("leader.cli.top", "Watch who leads, who votes, and the jobs."),
+        "health": ("leader.cli.quick_help", "Check the cluster, for monitoring systems."),
+    },
+    "Looking closer": {
         "status": ("leader.cli.quick_help", "Show whether anything is wrong, and which node leads."),
         "jobs": ("leader.cli.quick_help", "List the jobs, with their last and next runs."),
         "job": ("leader.cli.job", "Show a job's runs and output; run, stop or disable it."),
+        "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
         "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
-        "top": ("leader.cli.top", "The same as status, live and interactive."),
     },
     "In a crontab or script": {
-        "is-leader": ("leader.cli.quick_help", "Exit 0 only if this node leads now."),
         "once": ("leader.cli.quick_help", "Run a scheduled command once in the whole cluster."),
         "run": ("leader.cli.quick_help", "Run a command only while this node leads."),
         "wait": ("leader.cli.control", "Wait until this node leads."),
@@ -23,10 +27,6 @@ COMMAND_GROUPS = {
         "step-down": ("leader.cli.control", "Hand leadership over."),
         "pause": ("leader.cli.control", "Keep this node from leading; survives a restart."),
         "resume": ("leader.cli.control", "Let this node lead again."),
-    },
-    "Monitoring": {
-        "health": ("leader.cli.quick_help", "Check the cluster, for monitoring systems."),
-        "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
     },
     "Setting up and changing the cluster": {
         "demo": ("leader.cli.demo", "Show elections, crashes and failovers on this machine."),

@@ -125,4 +125,4 @@ def top_level(
         False, "--version", help="Print the version.", callback=show_version, is_eager=True
     ),
 ) -> None:
-    """Run each cron job on one machine of a cluster."""
+    """A leader election agent without Kubernetes."""  # noqa: D401 - the first line of `leader --help`

@@ -7,14 +7,12 @@ INTRODUCTION = """\
 Usage: leader COMMAND [ARGS]...
 
 {summary}
-Every machine has the same crontab, with lines like these:
+To run a cron job on just one of several machines, put this in each crontab:
 
     * * * * * leader is-leader && /usr/local/bin/refresh-cache
 
-    SHELL=/usr/bin/leader-once
-    0 4 * * * /usr/local/bin/backup
-
-Lines below that SHELL start once even during a failover, and are recorded.
+Lines below SHELL=/usr/bin/leader-once need no such check. They start once
+even during a failover, and are recorded.
 
 Options:
   --version   Print the version.

@@ -56,7 +56,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
         TableColumn("TOOK", rank=5),
         TableColumn("NEXT", rank=1),
         TableColumn("SCHEDULE", rank=3),
-        TableColumn("LINE", rank=2 if any(job.needs_location for job in jobs) else 6),
+        TableColumn("LINE", rank=3 if any(job.needs_location for job in jobs) else 6),
         TableColumn("COMMAND", rank=7, min_width=20),
     )
     has_several_elections = len({job.status.election for job in jobs}) > 1

@@ -1,28 +1,22 @@
 """The panels Nodes and Redis servers. Each lists its problems first, and counts what does not fit."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
+
+from rich.cells import cell_len
 
 from leader.base.plurals import format_count
-from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, NodeView, RedisServerView
 from leader.tui.formatting import cell, whole_duration
 from leader.tui.local_time import with_local_times
 from leader.tui.status import NodeEligibilityState, is_observer, node_state
-from leader.tui.table import StyledText
-from leader.tui.terminal import truncate
+from leader.tui.table import GAP, StyledText
 from leader.tui.top.frames import FRAME_COLUMNS, NO_TEXT, Frame, grid, side_by_side
-from leader.tui.top.layout import MIN_WIDTH_FOR_DETAILS, Layout
+from leader.tui.top.layout import MIN_NAME_WIDTH, MIN_WIDTH_FOR_DETAILS, Layout
 from leader.tui.top.lease_lines import voting_servers
-from leader.tui.top.lines import ScreenLine
+from leader.tui.top.lines import ScreenLine, line_width, shorten_name
 
 NODES_SHARE = 0.45
 """A server's line is longer than a node's, since it also names the leader."""
-
-
-class _Row(NamedTuple):
-    has_fault: bool
-    cells: ScreenLine
 
 
 def cluster_panels(view: ClusterStatusView, layout: Layout) -> list[ScreenLine]:
@@ -40,14 +34,6 @@ def _count_hidden(faults: Sequence[bool], healthy: str) -> StyledText:
     if count := sum(faults):
         return StyledText(f"{len(faults)} more, {count} with a problem", "yellow")
     return StyledText(f"{len(faults)} more{healthy}" if faults else "", "dim")
-
-
-def _name(name: str, width: int, style: str = "") -> StyledText:
-    """Shorten a name in the middle, because host names often differ only at one end."""
-    name = printable(name)
-    if len(name) > width and name.isascii():
-        name = f"{name[: width // 2]}…{name[len(name) - (width - 1) // 2 :]}"
-    return StyledText(truncate(name, width), style)
 
 
 # Nodes.
@@ -68,10 +54,13 @@ def _node_panel(
 
     nodes = sorted(view.nodes, key=rank)
     shown, hidden = nodes[: layout.cluster_lines], nodes[layout.cluster_lines :]
-    name_width = (width - FRAME_COLUMNS) // (3 if has_details else 2)
+    details_width = len(
+        "  leads 50  load 0.40  memory 62%  this node" if has_details else "  leads  this node"
+    )
+    name_width = max(MIN_NAME_WIDTH, width - FRAME_COLUMNS - details_width)
     rows = [
         (
-            _name(node.name, name_width, "bold" if node.name == view.node else ""),
+            StyledText(shorten_name(node.name, name_width), "bold" if node.name == view.node else ""),
             *_node_cells(view, node, leaders.count(node.name), has_details=has_details),
         )
         for node in shown
@@ -124,28 +113,34 @@ def _node_cells(view: ClusterStatusView, node: NodeView, led_count: int, *, has_
 def _server_panel(
     view: ClusterStatusView, width: int, layout: Layout, *, has_details: bool
 ) -> list[ScreenLine]:
-    voters = [voting_servers(view, election) for election in view.elections]
-    starting, name_width = view.starting_servers(), (width - FRAME_COLUMNS) * 2 // 5
-    rows = []
-    for server in view.instances:
-        cells: ScreenLine
-        if fault := _server_fault(server, view.lease_ms, is_starting=server.name in starting):
-            cells = (cell(fault, "yellow" if view.tolerates >= 0 else "red"),)
+    starting = view.starting_servers()
+    faults = {
+        it.name: _server_fault(it, view.lease_ms, is_starting=it.name in starting) for it in view.instances
+    }
+    servers = sorted(view.instances, key=lambda server: not faults[server.name])
+    shown, hidden = servers[: layout.cluster_lines], servers[layout.cluster_lines :]
+    colour = "red" if view.tolerates < 0 else "yellow" if any(faults.values()) else ""
+
+    inner_width, voters = width - FRAME_COLUMNS, [voting_servers(view, each) for each in view.elections]
+    names = [shorten_name(server.name, inner_width * 2 // 5) for server in shown]
+    vote_width = inner_width - max(map(cell_len, names), default=0) - len(GAP)
+    rows: list[ScreenLine] = []
+    for server, name in zip(shown, names, strict=True):
+        if fault := faults[server.name]:
+            rows.append((StyledText(name), StyledText(fault, colour)))
         else:
-            vote = _vote(view, sum(server.name in names for names in voters), name_width - len("votes for"))
-            cells = vote, _latency(server, has_details=has_details)
-        rows.append(_Row(bool(fault), (_name(server.name, name_width), *cells)))
-    rows.sort(key=lambda row: not row.has_fault)
-    has_fault = any(row.has_fault for row in rows)
-    colour = "red" if view.tolerates < 0 else "yellow" if has_fault else ""
+            vote = _vote(view, sum(server.name in each for each in voters), vote_width)
+            rows.append((StyledText(name), vote, _latency(server, has_details=has_details)))
+    lines = grid(rows)
+    if any(line_width(line) > inner_width for line in lines):
+        lines = grid([row[:2] for row in rows])
+
     # A server that has just started counts as responding, but another failure would still end the lease.
     spare = view.tolerates - len(starting)
-    note = "no majority" if view.tolerates < 0 else f"{spare} more may fail" if spare > 0 else "no spare"
-    footer = _count_hidden([row.has_fault for row in rows[layout.cluster_lines :]], ", all fine")
-    frame = Frame(
-        "3", "Redis servers", StyledText(note, f"bold {colour}" if colour else "dim"), footer, colour
-    )
-    return frame.around(grid([row.cells for row in rows[: layout.cluster_lines]]), width, layout.cluster_rows)
+    text = "no majority" if view.tolerates < 0 else f"{spare} more may fail" if spare > 0 else "no spare"
+    note = StyledText(text, f"bold {colour}" if colour else "dim")
+    footer = _count_hidden([bool(faults[server.name]) for server in hidden], ", all fine")
+    return Frame("3", "Redis servers", note, footer, colour).around(lines, width, layout.cluster_rows)
 
 
 def _server_fault(server: RedisServerView, lease_ms: int, *, is_starting: bool) -> str:
@@ -159,13 +154,13 @@ def _server_fault(server: RedisServerView, lease_ms: int, *, is_starting: bool) 
     return "has a problem" if server.votes else "no vote"
 
 
-def _vote(view: ClusterStatusView, count: int, name_width: int) -> StyledText:
+def _vote(view: ClusterStatusView, count: int, width: int) -> StyledText:
     """Describe the votes of a working server, which votes for the leaders of `count` elections."""
     if not count:
         return StyledText("responds")
     if len(view.elections) > 1:
         return StyledText(f"{count} of {len(view.elections)} votes")
-    return StyledText(f"votes for {_name(view.elections[0].leader, name_width).text}")
+    return StyledText(f"votes for {shorten_name(view.elections[0].leader, width - len('votes for '))}")
 
 
 def _latency(server: RedisServerView, *, has_details: bool) -> StyledText:

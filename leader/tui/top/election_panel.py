@@ -13,10 +13,9 @@ from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeri
 from leader.tui.formatting import cell, has_only_default, leader_cell, whole_duration
 from leader.tui.local_time import local_time
 from leader.tui.table import StyledText
-from leader.tui.terminal import truncate
 from leader.tui.timeline import Period, PeriodKind, leadership_periods, led_for_ms
 from leader.tui.top.frames import FRAME_COLUMNS, Frame
-from leader.tui.top.layout import ELECTION_ROWS
+from leader.tui.top.layout import ELECTION_ROWS, MIN_NAME_WIDTH
 from leader.tui.top.lease_lines import (
     describe_vacancy,
     is_renewal_late,
@@ -25,7 +24,7 @@ from leader.tui.top.lease_lines import (
     voting_servers,
     worst_first,
 )
-from leader.tui.top.lines import ScreenLine, line_width
+from leader.tui.top.lines import ScreenLine, line_width, shorten_name
 
 TIMELINE_MS = HOUR_MS
 MAX_ELECTIONS = 2
@@ -33,7 +32,6 @@ STATE_WIDTH = len(" has led for 59m59s")
 """Padding to this width keeps the lease and the votes in place while the duration grows."""
 FIXED_WIDTH = 66
 """What an election's line needs beside the names, with three servers."""
-MIN_NAME_WIDTH = 16
 WIDE_GAP = "   "
 
 
@@ -49,7 +47,7 @@ def election_panel(
     lines = _election_lines(view, elections[:MAX_ELECTIONS], leaderships, now_ms, inner_width)
     if len(elections) == 1:
         lines.append(timeline(view, elections[0], leaderships, now_ms, inner_width))
-        name = "" if has_only_default(elections) else printable(elections[0].election)
+        name = "" if has_only_default(elections) else shorten_name(elections[0].election, width // 2)
         return frame._replace(note=StyledText(name, "dim")).around(lines, width, ELECTION_ROWS)
     if hidden := elections[MAX_ELECTIONS:]:
         vacant = sum(not (each.leader or each.unknown) for each in hidden)
@@ -70,8 +68,8 @@ def _election_lines(
     """Describe each election in a line. With long names, the lease is left out before the votes are cut."""
     has_names = len(view.elections) > 1
     name_width = max(MIN_NAME_WIDTH, (width - FIXED_WIDTH) // 2) if has_names else width // 3
-    names = [truncate(printable(each.election), name_width) + ": " if has_names else "" for each in elections]
-    leaders = [truncate(leader_cell(each).text, name_width) for each in elections]
+    names = [shorten_name(each.election, name_width) + ": " if has_names else "" for each in elections]
+    leaders = [shorten_name(leader_cell(each).text, name_width) for each in elections]
     left_width = max(map(cell_len, names), default=0)
     state_end = left_width + max(map(cell_len, leaders), default=0) + STATE_WIDTH
     lines: list[ScreenLine] = []
@@ -163,6 +161,6 @@ def _period_text(period: Period, size: int, *, has_start: bool) -> str:
         return "?" * size
     if period.kind is PeriodKind.NOBODY:
         return (" no leader " if size > len("░ no leader ░") else "").center(size, "░")
-    name = printable(period.node)
-    label = f"{name} " if name.isascii() and len(name) + has_start < size else ""
+    name = shorten_name(period.node, max(MIN_NAME_WIDTH, size // 2))
+    label = f"{name} " if cell_len(name) == len(name) < size - has_start else ""
     return ("┃" * has_start + label).ljust(size, "━" if period.kind is PeriodKind.LED else "?")

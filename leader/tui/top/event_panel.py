@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, LeadershipPeriodView
@@ -15,7 +16,8 @@ from leader.tui.local_time import brief_local_time, with_local_times
 from leader.tui.table import StyledText
 from leader.tui.timeline import MAX_HANDOVER_MS
 from leader.tui.top.frames import FRAME_ROWS, Frame, grid
-from leader.tui.top.lines import ScreenLine
+from leader.tui.top.layout import MIN_NAME_WIDTH
+from leader.tui.top.lines import ScreenLine, shorten_name
 
 PLANNED_CAUSES: dict[str, str] = {
     LeadershipEndCause.HANDED_OVER: "an operator asked for it",
@@ -56,7 +58,7 @@ def event_panel(
     count = height - FRAME_ROWS
     events = [
         *_lost_runs(verdict),
-        *_leader_changes(verdict.view, history.leaderships, count),
+        *_leader_changes(verdict.view, history.leaderships, count, width),
         *(Event(parse_utc(it.at), cell(it.sentence, "yellow")) for it in history.incidents[:count]),
     ]
     events.sort(key=lambda event: -event.at_ms)
@@ -79,21 +81,26 @@ def _lost_runs(verdict: Verdict) -> Iterator[Event]:
 
 
 def _leader_changes(
-    view: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView], count: int
+    view: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView], count: int, width: int
 ) -> Iterator[Event]:
     """Describe each election's last `count` leaderships. What happened to several at once is one event."""
     by_election = defaultdict[str, list[LeadershipPeriodView]](list)
+    name_width = max(MIN_NAME_WIDTH, width // 6)
     for entry in leaderships:
-        by_election[entry.election].append(entry)
+        if len(by_election[entry.election]) <= count:
+            is_long = len(entry.node) > name_width
+            shown = replace(entry, node=shorten_name(entry.node, name_width)) if is_long else entry
+            by_election[entry.election].append(shown)
     elections = defaultdict[_Change, list[str]](list)
     for election, entries in by_election.items():
         if entries[0].ended:
             elections[_end(entries[0])].append(election)
-        for entry, previous in zip(entries[:count], [*entries[1 : count + 1], None], strict=False):
+        for entry, previous in zip(entries[:count], [*entries[1:], None], strict=False):
             for change in _start(entry, previous):
                 elections[change].append(election)
     for change, names in elections.items():
-        text = change.subject + election_suffix(view.elections, *names) + change.details
+        suffix = election_suffix(view.elections, shorten_name(names[0], name_width))
+        text = change.subject + (suffix if len(names) == 1 else f" {len(names)} elections") + change.details
         yield Event(parse_utc(change.at), cell(with_local_times(text), "yellow" if change.is_fault else ""))
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from enum import IntEnum, auto
-from itertools import zip_longest
+from itertools import islice, zip_longest
 from typing import NamedTuple
 
 from rich.cells import cell_len
@@ -23,10 +23,9 @@ from leader.tui.local_time import local_time
 from leader.tui.services import brief_service
 from leader.tui.status import NodeEligibilityState, describe_servers, is_observer, node_state
 from leader.tui.table import StyledText
-from leader.tui.terminal import truncate
 from leader.tui.top.layout import Layout
 from leader.tui.top.lease_lines import lease_lines
-from leader.tui.top.lines import ScreenLine, clip, line_width, wrap
+from leader.tui.top.lines import ScreenLine, clip, line_width, shorten_name, wrap
 from leader.tui.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
 
 BADGES = {
@@ -81,13 +80,11 @@ class HeaderPart(NamedTuple):
     lines: Sequence[ScreenLine]
 
 
-def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool) -> list[ScreenLine]:
+def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool = False) -> list[ScreenLine]:
     """Render the verdict, the leader, the worst problem and whatever else fits, except what panels show."""
     width, height, messages = layout.width, layout.height, _messages(data)
     max_rows = max(MIN_ROWS, height // HEIGHT_PER_ROW)
-    if has_panels:
-        has_note = bool(data.verdict.drain or data.verdict.reminders)
-        max_rows = min(max_rows, layout.max_header_rows(has_problem=bool(messages), has_note=has_note))
+    max_rows = min(max_rows, layout.max_header_rows) if has_panels else max_rows
     free_rows = max_rows - FIXED_ROWS
     problem_rows = max(1, free_rows if has_panels else free_rows - 1)
     worst = _problem(data, messages[0], width, problem_rows, is_worst=True) if messages else []
@@ -108,8 +105,9 @@ def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool
     details = HeaderPart(HeaderPriority.DETAIL, causes)
     spare_rows = max_rows - len(lines) - bool(messages)
     notes = _notes(data.verdict, width, max(1, min(spare_rows, height // HEIGHT_PER_NOTE_LINE)))
+    parts = [details, *problems, *_cluster_parts(data, width, has_panels=has_panels), notes]
     parts = _parts_that_fit(
-        [details, *problems, *_cluster_parts(data, width, has_panels=has_panels), notes], spare_rows
+        parts, spare_rows, max(0, max_rows - layout.free_header_rows) if has_panels else 0
     )
 
     lines += causes if details in parts else ()
@@ -118,11 +116,14 @@ def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool
     return lines + [line for part in parts if part is not details for line in part.lines]
 
 
-def _parts_that_fit(parts: Sequence[HeaderPart], rows: int) -> list[HeaderPart]:
-    """Select parts by their priority, and return them in their given order."""
+def _parts_that_fit(parts: Sequence[HeaderPart], rows: int, job_rows: int) -> list[HeaderPart]:
+    """Select parts by their priority, and return them in their given order.
+
+    `job_rows` of the rows would be taken from the jobs, which only notes and problems may do.
+    """
     selected = set()
     for index, part in sorted(enumerate(parts), key=lambda pair: pair[1].priority):
-        if len(part.lines) <= rows:
+        if len(part.lines) <= rows - (job_rows if part.priority > HeaderPriority.OTHER_PROBLEM else 0):
             selected.add(index)
             rows -= len(part.lines)
     return [parts[index] for index in sorted(selected)]
@@ -134,7 +135,7 @@ def _titled_line(title: str, content: ScreenLine, width: int, hint: str = "") ->
 
 
 def _leaders(data: DashboardHeaderData, width: int, max_lines: int) -> Iterator[ScreenLine]:
-    lines = list(lease_lines(data.agent, data.history.leaderships, data.wall_ms, max_lines))
+    lines = list(islice(lease_lines(data.agent, data.history.leaderships, data.wall_ms, width), max_lines))
     hidden = len(data.agent.elections) - len(lines)
     for line in lines:
         yield _titled_line(
@@ -217,7 +218,7 @@ def _headline(data: DashboardHeaderData, width: int) -> ScreenLine:
     """Render the severity and the summary, and as much of cluster, node and time as fits beside them."""
     severity = NagiosCheckSeverity.CRITICAL if data.offline_message else data.verdict.severity
     line = StyledText(*BADGES[severity]), cell(f" {data.offline_message or data.verdict.summary}")
-    cluster, node = printable(data.agent.cluster), truncate(printable(data.agent.node), width // 4)
+    cluster, node = printable(data.agent.cluster), shorten_name(data.agent.node, width // 4)
     time = local_time(data.wall_ms, "%H:%M:%S %Z")
     for corner in (f"  {cluster}  {node}  {time}", f"  {node}  {time}", f"  {node}"):
         if (padding := width - line_width(line) - cell_len(corner)) >= 0:

@@ -18,7 +18,9 @@ from leader.tui.top.frames import FRAME_ROWS
 
 MIN_WIDTH, MIN_WIDTH_FOR_DETAILS, MIN_WIDTH_FOR_RUNS = 80, 120, 130
 RUNS_WIDTH = 46
-MAX_CLUSTER_LINES, MAX_JOB_LINES, MIN_JOB_LINES = 5, 15, 3
+MIN_NAME_WIDTH = 14
+"""Enough for a host name such as ip-10-0-12-134."""
+MAX_CLUSTER_LINES, MAX_JOB_LINES, MIN_JOB_LINES = 5, 15, 2
 ELECTION_ROWS, TABLE_ROWS, KEY_HINT_ROWS = FRAME_ROWS + 2, FRAME_ROWS + 1, 1
 MIN_EVENT_ROWS, USUAL_EVENT_ROWS = FRAME_ROWS + 1, FRAME_ROWS + 3
 PROBLEM_HEADER_ROWS = 5
@@ -41,8 +43,7 @@ class Layout(NamedTuple):
     @property
     def has_panels(self) -> bool:
         """Whether the panels fit."""
-        needed = 1 + MIN_EVENT_ROWS + TABLE_ROWS + self.job_lines
-        return self.width >= MIN_WIDTH and self._shared_rows >= needed
+        return self.width >= MIN_WIDTH and self.free_header_rows >= 1
 
     @property
     def cluster_rows(self) -> int:
@@ -54,11 +55,15 @@ class Layout(NamedTuple):
         """The rows for the header, Events and Jobs."""
         return self.height - ELECTION_ROWS - self.cluster_rows - KEY_HINT_ROWS
 
-    def max_header_rows(self, *, has_problem: bool, has_note: bool) -> int:
-        """Return the rows that the header may take above the panels."""
-        spare = self._shared_rows - MIN_EVENT_ROWS - TABLE_ROWS - self.job_lines
-        needed = PROBLEM_HEADER_ROWS if has_problem else 1 + has_note
-        return min(max(spare, needed), self._shared_rows - TABLE_ROWS - 1)
+    @property
+    def free_header_rows(self) -> int:
+        """The rows that the header can take above the panels without hiding a job."""
+        return self._shared_rows - MIN_EVENT_ROWS - TABLE_ROWS - self.job_lines
+
+    @property
+    def max_header_rows(self) -> int:
+        """The rows that it may take for problems and notes. Jobs keeps at least one line."""
+        return min(max(self.free_header_rows, PROBLEM_HEADER_ROWS), self._shared_rows - TABLE_ROWS - 1)
 
     def event_rows(self, other_rows: int, table_lines: int) -> int:
         """Return the height of Events, or 0 if Jobs would be left with too few rows.

@@ -10,19 +10,25 @@ from leader.tui.formatting import has_only_default, leader_cell, short_duration,
 from leader.tui.local_time import with_local_times
 from leader.tui.table import StyledText
 from leader.tui.timeline import led_for_ms
-from leader.tui.top.lines import ScreenLine
+from leader.tui.top.layout import MIN_NAME_WIDTH
+from leader.tui.top.lines import ScreenLine, shorten_name
 
 BAR_WIDTH = 10
 
 
 def lease_lines(
-    agent: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView], wall_ms: int, max_lines: int
+    agent: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView], wall_ms: int, width: int
 ) -> Iterator[ScreenLine]:
-    """Yield a line for each of the worst elections."""
-    for view in worst_first(agent)[:max_lines]:
-        name = StyledText("" if has_only_default(agent.elections) else printable(f"{view.election}: "))
+    """Yield a line for each election, the worst first. `width` is the terminal's."""
+    has_names, name_width = not has_only_default(agent.elections), max(MIN_NAME_WIDTH, width // 4)
+    for view in worst_first(agent):
+        name = StyledText(f"{shorten_name(view.election, name_width)}: " if has_names else "")
         if view.leader:
-            yield name, leader_cell(view), *_lease(agent, view, leaderships)
+            yield (
+                name,
+                leader_cell(view)._replace(text=shorten_name(view.leader, name_width)),
+                *_lease(agent, view, leaderships),
+            )
         elif agent.tolerates < 0:  # the verdict has the cause
             yield name, StyledText(leader_cell(view).text)
         else:

@@ -1,15 +1,18 @@
 """Screen lines as tuples of cells, which the widgets compare in order to repaint only the changed cells."""
 
 from collections.abc import Mapping, Sequence
+from string import digits
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
 from rich.text import Text
 
+from leader.base.sanitize import printable
 from leader.tui.table import GAP, StyledText, TableColumn
-from leader.tui.terminal import fit_cell
+from leader.tui.terminal import fit_cell, truncate
 
 WRAP_CONSOLE = Console()
+MIN_SHORTENED_WIDTH = 8
 ScreenLine = tuple[StyledText, ...]
 """Adjacent cells without separators."""
 
@@ -26,14 +29,27 @@ def wrap(text: str, width: int) -> list[str]:
     return [line.plain.rstrip() for line in Text(text).wrap(WRAP_CONSOLE, width)]
 
 
+def shorten_name(name: str, width: int) -> str:
+    """Shorten an untrusted name in the middle, because long names often differ only at one end."""
+    name = printable(name)
+    if cell_len(name) <= width or not name.isascii() or width < MIN_SHORTENED_WIDTH:
+        return truncate(name, width)
+    tail_start = len(name) - (width - 1) // 2
+    tail = name[tail_start:].lstrip(digits) if name[tail_start - 1].isdigit() else name[tail_start:]
+    return truncate(name, width - len(tail)) + tail
+
+
 def align(row: Sequence[StyledText], columns: Sequence[TableColumn], widths: Mapping[int, int]) -> ScreenLine:
     """Truncate or pad a row's cells to their widths, which are by column index. Each is followed by a gap."""
     line: list[StyledText] = []
     for index, width in widths.items():
+        cell = row[index]
         if columns[index].is_duration:
-            line += StyledText(" " * (width - cell_len(row[index].text))), row[index], StyledText(GAP)
+            line += StyledText(" " * (width - cell_len(cell.text))), cell, StyledText(GAP)
+        elif index == 0 and len(cell.text) > width and not cell.narrow_text:  # a name, and no command
+            line += fit_cell(cell._replace(text=shorten_name(cell.text, width)), width)
         else:
-            line += fit_cell(row[index], width)
+            line += fit_cell(cell, width)
     return tuple(line)
 
 

@@ -104,7 +104,7 @@ def visible_columns(
     if _has_run_outside_leader(data):
         columns[columns.index(NODE_COLUMN)] = replace(NODE_COLUMN, rank=1)
     if any(job.needs_location for job in data.jobs.values()):
-        columns[columns.index(LINE_COLUMN)] = replace(LINE_COLUMN, rank=2)
+        columns[columns.index(LINE_COLUMN)] = replace(LINE_COLUMN, rank=4)
     labelled = sum(
         bool(job.label and job.label.narrow_text and not job.short_name) for job in data.jobs.values()
     )
@@ -272,7 +272,11 @@ def _columns(name: str, *titles: str, note: str) -> tuple[TableColumn, ...]:
         )
         for rank, title in enumerate(titles, 1)
     )
-    return TableColumn(name), *optional, TableColumn(note, min_width=20, is_note=True, implied_value=EMPTY_VALUE)
+    return (
+        TableColumn(name),
+        *optional,
+        TableColumn(note, min_width=20, is_note=True, implied_value=EMPTY_VALUE),
+    )
 
 
 NO_EVENTS = {"event": "none yet", "reason": "earlier leaderships: leader history"}

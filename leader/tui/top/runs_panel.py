@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 
-from leader.base.sanitize import printable
 from leader.model.job_status import JobRunSummary
 from leader.problems.model import list_names
 from leader.tui.formatting import cell
@@ -12,9 +11,9 @@ from leader.tui.table import StyledText
 from leader.tui.terminal import truncate
 from leader.tui.top.frames import FRAME_COLUMNS, FRAME_ROWS, NO_TEXT, Frame, grid
 from leader.tui.top.layout import RUNS_WIDTH
-from leader.tui.top.lines import ScreenLine, wrap
+from leader.tui.top.lines import ScreenLine, shorten_name, wrap
 
-CELL_WIDTH = 10
+CELL_WIDTH, MAX_TITLE_WIDTH = 10, 26
 RUN_TITLES = tuple(StyledText(title, "bold") for title in ("STARTED", "RESULT", "NODE", "TOOK"))
 UNTRACKED_NOTE = "An is-leader line records no runs, so only who led is known. leader-once records results."
 
@@ -34,7 +33,7 @@ def runs_panel(
         lines = grid([RUN_TITLES, *rows], right_aligned=[len(RUN_TITLES) - 1])
     else:
         lines = [(StyledText("it has never run", "dim"),)]
-    frame = Frame("", printable(job.displayed_name), StyledText("enter opens", "dim"))
+    frame = Frame("", shorten_name(job.displayed_name, MAX_TITLE_WIDTH), StyledText("enter opens", "dim"))
     return frame.around(lines, RUNS_WIDTH, height)
 
 
@@ -44,7 +43,7 @@ def _run_row(job: JobStatusPresenter, run: JobRunSummary) -> ScreenLine:
     return (
         StyledText(brief_local_time(run.started_ms, job.now_ms, with_zone=False)),
         StyledText(truncate(text, CELL_WIDTH + 1), state.style or "green" * (run.state == "done")),
-        cell("" if run.state == "missed" else truncate(run.node, CELL_WIDTH)),
+        cell("" if run.state == "missed" else shorten_name(run.node, CELL_WIDTH)),
         job.duration(run),
     )
 

@@ -11,7 +11,7 @@
 Name: leader
 Version: @version@
 Release: 1
-Summary: Runs each cron job on one machine of a cluster
+Summary: Leader election agent without Kubernetes
 License: MIT
 Packager: @maintainer@
 # The bundled Python packages are private, and must not satisfy other packages' dependencies.
@@ -25,9 +25,9 @@ Recommends: apprise
 Suggests: openssh-clients, valkey
 
 %description
-Every machine has the same crontab, and only the leader runs its jobs:
-"leader is-leader && job". An agent on each machine competes for a lease on
-a majority of three or five Redis servers.
+An agent on each machine holds or contends for a lease on a quorum of Redis
+servers. "leader is-leader && job" runs a cron job on just one machine,
+"leader top" shows who leads, and "leader health" serves as a probe.
 
 It can also run a command only while this machine leads (leader run), or once
 per scheduled run in the whole cluster (leader once).

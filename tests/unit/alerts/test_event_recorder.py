@@ -15,7 +15,8 @@ EVENT = {
     "jobs": "sync",
     "count": 1,
     "location": "/etc/cron.d/app:1",
-    "until": "x",
+    "since": "2026-01-31T01:59:58Z",
+    "until": "2026-01-31T02:00:08Z",
     "reason": "sync was due",
 }
 

@@ -23,6 +23,7 @@ from leader.tui.status import node_state
 from leader.tui.status_screen import terminal_status
 from leader.tui.table import format_plain
 from leader.tui.top.header import render_header
+from leader.tui.top.layout import Layout
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 from tests.support.polling import eventually
@@ -62,7 +63,7 @@ def test_rejected_node_is_not_shown_as_ready() -> None:
 def test_header_of_top_names_the_safeguards_that_are_off() -> None:
     """One line has them, and the key that shows the remedies."""
     data = replace(overview_data(LARGE_VIEW), safeguards=report_of(WEAKENED))
-    line = "".join(cell.text for cell in render_header(data, (80, 24))[-1])
+    line = "".join(cell.text for cell in render_header(data, Layout(80, 24))[-1])
     assert line == "safeguards 3 on; off: crash survival, alert delivery  press g"
 
 

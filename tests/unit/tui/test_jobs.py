@@ -42,10 +42,10 @@ def test_80_columns_show_one_line_per_job_with_node_and_schedule() -> None:
     table = job_table(SUMMARIES, {LINE: "leader once archive -- /usr/local/bin/archive --all"})
     assert len(render(table, width=80).splitlines()) == 1 + len(SUMMARIES)
     text = render(table, *job_notes(SUMMARIES), width=80)
-    for expected in ("python3-5ge4jrtqge", "exit 75", "never run", "in 1h", "0 2 * * *", "web-1"):
+    for expected in ("send-mails", "python3", "exit 75", "never run", "in 1h", "0 2 * * *", "web-1"):
         assert expected in text
     assert "invoices is disabled by root on web-1 for another 1h: audit" in text
-    assert "is-leader lines are unknown" in text
+    assert "is-leader line shows only who led" in text
     assert max(map(len, text.splitlines())) <= 80
 
 
@@ -276,7 +276,7 @@ def test_removed_job_is_listed_last_until_it_is_cleared(changes: dict, *, is_lis
     status = JobStatus("old", removed=True, last_result=FAILED, recent=("failed",), **changes)
     report = replace(JOBS, jobs=(status, JobStatus("new")))
     assert [job.status.job for job in summarize_jobs(report)] == (["new", "old"] if is_listed else ["new"])
-    _, job = summarize_jobs(report, with_hidden=True)
+    _, job = summarize_jobs(report, is_one_name=True)
     assert (job.result().text, piped_row(job)["STATE"]) == ("removed", "failed")
     assert piped_row(job)["NEXT"] == ("disabled" if status.disabled else "removed")
 
@@ -311,5 +311,5 @@ def test_one_long_command_is_cut_before_columns_are_dropped(width: int) -> None:
     jobs = [job._replace(label=label) if job.is_untracked else job for job in SUMMARIES]
     header, *rows = render(job_table(jobs, {}), width=width).splitlines()
     assert {"TOOK", "SCHEDULE", "NODE"} <= set(header.split())
-    assert rows[-1].startswith("python3-5ge4jrtqge " + (" manage.py export" if width >= 100 else ""))
+    assert rows[-1].startswith("python3  manage.py " + ("export" if width >= 90 else ""))
     assert max(map(len, rows)) <= width

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from leader.base.snapshot import StallOrClockJumpView
 from leader.tui.health import evaluate_health
-from leader.tui.top.header import verdict_text
 from leader.tui.verdict import verdict_messages
 from tests.unit.tui.test_every_problem import screens, transmitted
 from tests.unit.tui.test_health import MINUTE_MS, job, recovered, verdict_of
@@ -25,7 +24,6 @@ def test_screens_show_a_failing_job_before_one_line_for_all_recovered_jobs():
     for name in ("status", "doctor", "page"):
         assert "WARNING: cluster prod has 2 problems" in texts[name]
     assert "Found: 2 problems" in texts["doctor"]
-    assert verdict_text(verdict).plain.endswith("; 1 more")
 
 
 def test_folded_line_follows_other_past_problems():

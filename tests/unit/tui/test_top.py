@@ -99,7 +99,7 @@ async def test_filter_hides_non_matching_rows_and_escape_clears_it() -> None:
         await shows(pilot, "default", "reports")
         await pilot.press("slash", *"rep", "enter")
         await shows(pilot, "/rep")
-        await eventually(lambda: "\ndefault " not in screen(pilot))
+        await eventually(lambda: "│ default " not in screen(pilot))
         await pilot.press("escape")
         await shows(pilot, "default ", "reports ")
 
@@ -110,10 +110,10 @@ async def test_sort_and_reverse_keys_reorder_rows() -> None:
         await shows(pilot, "default")
         await pilot.press("2", "s")
         await shows(pilot, "NODE^")
-        assert screen(pilot).index("web-1 ") < screen(pilot).index("web-3 ")
+        assert screen(pilot).index("│ web-1 ") < screen(pilot).index("│ web-3 ")
         await pilot.press("r")
         await shows(pilot, "NODEv")
-        assert screen(pilot).index("web-3 ") < screen(pilot).index("web-1 ")
+        assert screen(pilot).index("│ web-3 ") < screen(pilot).index("│ web-1 ")
 
 
 async def test_step_down_describes_effect_and_needs_confirmation() -> None:
@@ -153,9 +153,9 @@ async def test_step_down_on_follower_names_leader_to_run_it_on() -> None:
 async def test_top_shows_leader_as_unknown_without_majority() -> None:
     """It appears above all panes and in the election's row."""
     async with top(FakeAgent(NO_MAJORITY), (160, 24)) as pilot:
-        await shows(pilot, "leader     unknown")
+        await shows(pilot, "unknown leader")
         await pilot.press("1")
-        await shows(pilot, "CRITICAL  no majority", "LEADER")
+        await shows(pilot, "CRITICAL", "leader     unknown", "LEADER")
         assert "default   unknown" in screen(pilot)
         assert "nobody" not in screen(pilot)
 
@@ -262,7 +262,7 @@ async def test_top_dims_last_state_while_agent_is_offline_and_recovers() -> None
         agent.go_offline()
         await shows(pilot, OFFLINE_MESSAGE, "default ")
         assert pilot.app.query_one("#header").dimmed
-        await eventually(lambda: "nobody leads" not in screen(pilot))
+        await eventually(lambda: "critical " not in screen(pilot))
         await pilot.press("1")
         await shows(pilot, OFFLINE_MESSAGE, "default ")
         assert pilot.app.query_one("#pane").dimmed
@@ -324,7 +324,7 @@ async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
         await pilot.press("tab", "end")
         await shows(pilot, "web-199")
         await pilot.resize_terminal(160, 50)
-        await shows(pilot, "web-199", "web-180", "EVENT")
+        await shows(pilot, "web-199", "web-180", "200 nodes")
 
 
 async def test_top_handles_resize_and_keys_before_first_response() -> None:
