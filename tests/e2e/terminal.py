@@ -13,7 +13,6 @@ from contextlib import contextmanager
 
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
-SIZE = struct.pack("HHHH", 30, 100, 0, 0)
 INTERRUPT = b"\x03"
 MAX_REPORTED_LINES = 30
 
@@ -33,6 +32,11 @@ class Terminal:
     def foreground_group(self) -> int:
         """Return the ID of the process group that may read from the terminal."""
         return os.tcgetpgrp(self._descriptor)
+
+    def has_echo(self) -> bool:
+        """Return whether the terminal echoes and edits typed lines, as a shell's user expects."""
+        flags = termios.tcgetattr(self._descriptor)[3]
+        return bool(flags & termios.ECHO and flags & termios.ICANON)
 
     def shows(self, text: str) -> None:
         """Wait until the output contains `text`.
@@ -67,10 +71,10 @@ class Terminal:
 
 
 @contextmanager
-def on_terminal(command: Sequence[str], environment: Mapping[str, str]) -> Iterator[Terminal]:
-    """Run a program in the foreground of a new session with its own terminal."""
+def on_terminal(command: Sequence[str], environment: Mapping[str, str], size: tuple[int, int] = (100, 30)) -> Iterator[Terminal]:
+    """Run a program in the foreground of a new session with its own terminal of (columns, rows)."""
     ours, theirs = pty.openpty()
-    fcntl.ioctl(theirs, termios.TIOCSWINSZ, SIZE)
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", size[1], size[0], 0, 0))
     process = subprocess.Popen(
         [sys.executable, "-c", TAKE_TERMINAL, *command],
         stdin=theirs,

@@ -4,6 +4,7 @@ import os
 import pty
 import re
 import shlex
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -123,7 +124,9 @@ def test_top_follows_failover_agent_restart_and_resize(cluster: Cluster) -> None
         wait_until_leader_is_shown(screen, cluster.wait_for_leader(other_than=leader))
         screen.tmux("resize-window", "-x", "120", "-y", "40")
         screen.press("1")
-        screen.shows("TIME", "gained", "WHY IT DOES NOT LEAD")
+        screen.shows("1 Elections", "THIS NODE IS")
+        screen.press("0")
+        screen.shows("3 of 3, 2 needed", f"{other.name} took over", f"{leader.name} stopped leading")
         other.kill()
         screen.shows(OFFLINE_MESSAGE, "default")
         other.start()
@@ -156,6 +159,30 @@ def test_top_without_terminal_exits_2_and_suggests_status(cluster: Cluster) -> N
     assert said.code == 2
     assert "leader status" in said.stderr
     assert said.stderr.count("\n") == 1
+
+
+def test_sigterm_restores_the_terminal(cluster: Cluster) -> None:
+    """It leaves the alternate screen, and the cursor and the echo are back."""
+    node = cluster.settle()
+    with on_terminal(node.command("top"), {**node.base_environment(), "TERM": "xterm"}) as terminal:
+        terminal.shows("Election")
+        assert not terminal.has_echo()
+        drawn = len(terminal.output)
+        terminal.process.terminate()
+        assert terminal.ends() == 128 + signal.SIGTERM
+        assert terminal.has_echo()
+    assert ("\x1b[?1049l" in terminal.output[drawn:], "\x1b[?25h" in terminal.output[drawn:]) == (True, True)
+
+
+def test_top_draws_on_the_terminal_while_standard_error_is_redirected(cluster: Cluster, tmp_path: Path) -> None:
+    """The file gets nothing."""
+    node, errors = cluster.settle(), tmp_path / "errors"
+    command = ["sh", "-c", f"exec {shlex.join(node.command('top'))} 2>{errors}"]
+    with on_terminal(command, {**node.base_environment(), "TERM": "xterm"}) as terminal:
+        terminal.shows("Election")
+        terminal.press(b"q")
+        assert terminal.ends() == 0
+    assert errors.read_text() == ""
 
 
 def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> None:
