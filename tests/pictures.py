@@ -32,13 +32,14 @@ from tests.support.ports import free_port
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
 WIDTH, PAGE_WIDTH_PX = 106, 1120
-TOP_SIZE = (100, 12)
+TOP_SIZE = (100, 24)
 CRONTAB = """\
 SHELL=/usr/bin/leader-once
 * * * * *    root  LEADER_JOB=send-mail LEADER_OVERLAP=skip sleep 2
 * * * * *    root  LEADER_JOB=sync-orders LEADER_OVERLAP=skip sleep 7
-*/2 * * * *  root  LEADER_JOB=refresh-cache LEADER_CATCH_UP=1h sleep 4
+*/2 * * * *  root  LEADER_JOB=report LEADER_CATCH_UP=1h sleep 4
 """
+IS_LEADER_CRONTAB = "* * * * *  root  leader is-leader && /usr/local/bin/refresh-cache\n"
 FAILING_CRONTAB = """\
 SHELL=/usr/bin/leader-once
 {minute} {hour} * * *  root  LEADER_JOB=backup sleep 3; echo no space left; exit 2
@@ -93,6 +94,7 @@ class ScreenshotCluster(CronCluster):
         for name, port in ports.items():
             node = self.add(name, replace(self.settings, more=f'{alerts}[api]\nlisten = "127.0.0.1:{port}"'))
             node.write_crontab(CRONTAB)
+            node.write_crontab(IS_LEADER_CRONTAB, "app")
             node.write_crontab(LAUNCHER, "leader-catch-up")
             node.start_cron()
         Cluster.__enter__(self)
@@ -141,7 +143,7 @@ async def draw_top(node: Node) -> str:
     """Capture the screen of `leader top` as SVG."""
     app = TopApp(DashboardSocketClient(str(node.socket), 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
-        await eventually(lambda: app.state.history.leaderships and app.state.job_status)
+        await eventually(lambda: app.state.history.leaderships and app.state.safeguards)
         await pilot.pause()
         return without_font(app.export_screenshot(title="leader top"))
 

@@ -9,13 +9,14 @@ all through the due time, and the run of 02:00 is lost. So "led" needs all of th
 - One leadership spans all the seconds in which cron may have called the line.
 - That leader already had the line, and so has the node that wrote the checkpoint. A node reports only
   the lines that it knows.
-- None of these nodes has 0.8, which reports only some lines.
+- The checkpoint has existed since before that time, and no leader of 0.8 has advanced it since. Such a
+  leader reports only some lines.
 
 A job without a result here is displayed as `unknown`.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, cached_property
 
 from leader.base import clock
@@ -23,7 +24,6 @@ from leader.base.durations import DAY_MS, MINUTE_MS, SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import LeadershipPeriodView
 from leader.base.steps import Steps
-from leader.membership.entry import IS_LEADER_COVERAGE
 from leader.missed_runs.gaps import MAX_CALL_DELAY_MS
 from leader.missed_runs.lease_check import IsLeaderCheckpoint
 from leader.missed_runs.schedule_check import SEARCH_SPANS_MS
@@ -45,12 +45,11 @@ MAX_MARKED_REPORTS = 50
 
 @immutable
 class IsLeaderEvidence:
-    """The facts from which the results follow. `outdated_nodes` have 0.8 or an older release."""
+    """The facts from which the results follow."""
 
     inventories: Mapping[str, NodeCronSnapshot]
     checkpoints: Mapping[str, IsLeaderCheckpoint | None]
     reports: Sequence[ReportedPeriod]
-    outdated_nodes: Collection[str]
 
     @cached_property
     def lines(self) -> list[GuardedCrontabLine]:
@@ -103,7 +102,6 @@ class IsLeaderResultCache:
             dict(self._cluster.inventories()),
             {election: self._checkpoints.get(election) for election in self._checkpoints},
             self._reports(),
-            self._cluster.nodes_without(IS_LEADER_COVERAGE),
         )
 
 
@@ -164,7 +162,7 @@ def _outcome_without_report(
 ) -> tuple[str, str]:
     """Return the outcome of a due time and the node that led then. Either is "" if it is not known."""
     checkpoint = evidence.checkpoints.get(election)
-    if checkpoint is None or checkpoint.node in evidence.outdated_nodes:
+    if checkpoint is None or not 0 < checkpoint.covered_since_ms < due_ms:
         return "", ""
     # The leader ignores a checkpoint from a clock that was ahead, and makes no report for its period.
     if checkpoint.checked_ms > now_ms + MAX_CALL_DELAY_MS:
@@ -175,7 +173,7 @@ def _outcome_without_report(
     # These times sort like text. A start is rounded down to a second, so an equal one is too late.
     window_start = clock.utc_iso(due_ms - BEFORE_DUE_MS)
     leader = next((it for it in leaderships if it.election == election and it.began < window_start), None)
-    if leader is None or leader.node in evidence.outdated_nodes:
+    if leader is None:
         return "", ""
     # A node that is cut off has not seen the end of its last leadership. The checkpoint's term shows it.
     has_lasted = (

@@ -39,6 +39,16 @@ class IsLeaderCheckpoint:
     checked_ms: int
     lines_digest: str
     """The digest of that leader's `is-leader` lines."""
+    covered_since_ms: int = 0
+    """Since when the checkpoint has advanced without a break, under leaders that report every line.
+
+    It is 0 after a leader of 0.8, which drops this field. Only the displays read it.
+    """
+
+    @property
+    def next_covered_since_ms(self) -> int:
+        """The `covered_since_ms` of the checkpoint that continues this one."""
+        return self.covered_since_ms or self.checked_ms
 
     def is_current(self, term: int, now_ms: int) -> bool:
         """Return whether the leader of `term` has no further minute to confirm yet."""
@@ -75,7 +85,9 @@ def advance_checkpoint(
         checked_ms = max(unconfirmed_until_ms, now_ms - AFTER_DUE_MS)
     if checkpoint is not None and checkpoint.term == leadership.term:
         checked_ms = max(checked_ms, checkpoint.checked_ms)
-    advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms, _digest(node, leadership.election))
+    digest = _digest(node, leadership.election)
+    covered_since_ms = checkpoint.next_covered_since_ms if checkpoint else checked_ms
+    advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms, digest, covered_since_ms)
     if checkpoint is None:
         return advanced, None
     since_ms = checkpoint.checked_ms + MAX_CALL_DELAY_MS
@@ -98,7 +110,8 @@ def skip_reported_period(
     has_earlier_runs = find_uncertain_runs(node, election, since_ms, period.since_ms - MAX_CALL_DELAY_MS)
     if has_earlier_runs or period.until_ms <= checkpoint.checked_ms:
         return checkpoint
-    return IsLeaderCheckpoint(period.term, period.successor, period.until_ms, _digest(node, election))
+    digest, covered_since_ms = _digest(node, election), checkpoint.next_covered_since_ms
+    return IsLeaderCheckpoint(period.term, period.successor, period.until_ms, digest, covered_since_ms)
 
 
 def date_lines(

@@ -74,16 +74,20 @@ def _decode_schedule_check(values: list[Any]) -> MissedRunCheckpoint:
 
 
 def _encode_lease_check(checkpoint: IsLeaderCheckpoint | None) -> object:
-    return None if checkpoint is None else asdict(checkpoint)
+    if checkpoint is None:
+        return None
+    values = asdict(checkpoint)
+    if not checkpoint.covered_since_ms:
+        del values["covered_since_ms"]
+    return values
 
 
 def _decode_lease_check(values: dict[str, Any] | None) -> IsLeaderCheckpoint | None:
     if values is None:
         return None
     term, checked_ms = require_int(values["term"]), require_int(values["checked_ms"])
-    return IsLeaderCheckpoint(
-        term, require_name(values["node"]), checked_ms, require_name(values["lines_digest"])
-    )
+    node, digest = require_name(values["node"]), require_name(values["lines_digest"])
+    return IsLeaderCheckpoint(term, node, checked_ms, digest, require_int(values.get("covered_since_ms", 0)))
 
 
 SCHEDULE_CHECK_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableSchema(

@@ -179,12 +179,18 @@ OTHERS = (
     PublishedRow("A new node copies that log", "run-log", "a new node copies a full log", ("time",)),
     *(
         PublishedRow(
-            f"CPU of `leader top` with 2,000 jobs, {case}",
+            f"CPU of an idle `leader top` with {jobs}, against version 0.8's",
             "screens",
-            f"`leader top` with 2,000 jobs, {case}",
-            ("CPU",),
+            f"`leader top` with {jobs}, idle",
+            ("CPU", "ratio"),
         )
-        for case in ("idle", "5 runs a second")
+        for jobs in ("5 jobs", "2,000 jobs")
+    ),
+    PublishedRow(
+        "CPU of `leader top` with 2,000 jobs and 5 runs a second",
+        "screens",
+        "`leader top` with 2,000 jobs, 5 runs a second",
+        ("CPU",),
     ),
     *(
         PublishedRow(

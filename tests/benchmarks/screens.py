@@ -160,7 +160,9 @@ def compare_idle_cpu(case: str, node: Node, previous: Release, seconds: int) -> 
         cpu_percents([new, old], lambda: None, WARM_UP_S)
         new_cpu, old_cpu = cpu_percents([new, old], lambda: None, seconds)
     figures = Figure("CPU", new_cpu, "%"), Figure("ratio", new_cpu / old_cpu, "times", most=MAX_CPU_RATIO)
-    report_row(f"`leader top` with {case}, idle", OWN, figures, f"{seconds} s; against release {PREVIOUS_RELEASE}")
+    report_row(
+        f"`leader top` with {case}, idle", OWN, figures, f"{seconds} s; against release {PREVIOUS_RELEASE}"
+    )
 
 
 def measure_cpu(case: str, terminals: list[Terminal], load: Callable[[], object], seconds: int) -> None:

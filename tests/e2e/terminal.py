@@ -13,6 +13,7 @@ from contextlib import contextmanager
 
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
+SIZE = 100, 30
 INTERRUPT = b"\x03"
 MAX_REPORTED_LINES = 30
 
@@ -71,7 +72,9 @@ class Terminal:
 
 
 @contextmanager
-def on_terminal(command: Sequence[str], environment: Mapping[str, str], size: tuple[int, int] = (100, 30)) -> Iterator[Terminal]:
+def on_terminal(
+    command: Sequence[str], environment: Mapping[str, str], size: tuple[int, int] = SIZE
+) -> Iterator[Terminal]:
     """Run a program in the foreground of a new session with its own terminal of (columns, rows)."""
     ours, theirs = pty.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", size[1], size[0], 0, 0))

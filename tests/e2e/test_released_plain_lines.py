@@ -97,6 +97,11 @@ class PlainCluster:
         reports = request(node, "/v1/uncertain-runs")[1]["reports"]
         return [len(report["jobs"]) for report in reports if report["successor"] == node.name]
 
+    def results(self) -> set[str]:
+        """Return the outcomes and leaders of the last runs, as the current node knows them."""
+        results = request(self.new, "/v1/annotations")[1]["is_leader_results"]
+        return {f"{result['outcome']} {result['node']}".strip() for result in results}
+
     def assert_each_run_started_once(self, first_minute: int, lost_minute: int = 0) -> None:
         """Check all minutes up to the current one. In `lost_minute`, no job must have started."""
         expected = [each for each in range(first_minute, self.cluster.next_minute()) if each != lost_minute]
@@ -182,14 +187,16 @@ def test_runs_lost_with_a_current_leader_are_reported_at_most_once(plain: PlainC
 
 @pytest.mark.parametrize("jobs", [ALL_JOBS, UNCOVERED_JOBS], ids="-".join)
 def test_planned_handovers_in_both_directions_lose_and_report_nothing(plain: PlainCluster) -> None:
-    """The released node leads for two minutes, in which it confirms only the lines that it covers."""
+    """The released node leads for two minutes. It confirms only some lines, so no job has a result then."""
     plain.start(plain.new)
     first_minute = plain.join(plain.old)
     plain.wait_minutes(1)
     for leader, minutes in ((plain.new, 2), (plain.old, QUIET_MINUTES)):
         assert leader.leads()
+        assert plain.results() == ({"led new"} if leader is plain.new else set())
         plain.hand_over(leader)
         plain.wait_minutes(minutes)
+    assert plain.results() == {"led new"}
     plain.assert_each_run_started_once(first_minute)
     plain.assert_healthy_and_silent()
 

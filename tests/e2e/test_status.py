@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -24,7 +23,7 @@ pytestmark = pytest.mark.xdist_group("status")
 
 SLOW_MODULES = {"typer", "rich", "asyncio", "subprocess", "redis", "h11", "psutil"}
 SLOW_MODULES |= {"threading", "ssl", "pathlib", "shutil", "urllib.parse"}
-COLUMNS = struct.unpack("HHHH", SIZE)[1]
+COLUMNS = SIZE[0]
 ELECTIONS = {"default": 100, "reports": 50}
 
 

@@ -15,10 +15,13 @@ from uuid import uuid4
 import pytest
 
 from leader.tui.top.app import OFFLINE_MESSAGE
+from tests.e2e.released import PREVIOUS_RELEASE, shared_release
 from tests.e2e.terminal import Terminal, on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.example_jobs import install_crontab
+from tests.support.job_api import run_job
 from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job
 from tests.support.polling import until
 from tests.support.processes import run
@@ -174,7 +177,9 @@ def test_sigterm_restores_the_terminal(cluster: Cluster) -> None:
     assert ("\x1b[?1049l" in terminal.output[drawn:], "\x1b[?25h" in terminal.output[drawn:]) == (True, True)
 
 
-def test_top_draws_on_the_terminal_while_standard_error_is_redirected(cluster: Cluster, tmp_path: Path) -> None:
+def test_top_draws_on_the_terminal_while_standard_error_is_redirected(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     """The file gets nothing."""
     node, errors = cluster.settle(), tmp_path / "errors"
     command = ["sh", "-c", f"exec {shlex.join(node.command('top'))} 2>{errors}"]
@@ -183,6 +188,33 @@ def test_top_draws_on_the_terminal_while_standard_error_is_redirected(cluster: C
         terminal.press(b"q")
         assert terminal.ends() == 0
     assert errors.read_text() == ""
+
+
+@pytest.mark.needs("git")
+def test_top_shows_all_panels_of_the_previous_releases_agent(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    """That agent knows no result of an `is-leader` job."""
+    with (
+        quorum_of(3) as quorum,
+        short_directory() as directory,
+        Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "") as cluster,
+    ):
+        node = cluster.add("old")
+        current, node.program = node.program, shared_release(tmp_path_factory, PREVIOUS_RELEASE).command
+        install_crontab(
+            node, "0 2 * * * root leader once report -- true\n* * * * * root leader is-leader && poll\n"
+        )
+        node.start()
+        until(node.leads, "the agent leads")
+        run_job(node, "report")
+        node.program = current
+        with top_of(node, directory) as screen:
+            screen.tmux("resize-window", "-x", "140", "-y", "40")
+            text = screen.shows(
+                "old has led for", "votes for old", "old began to lead", "done    old", "poll "
+            )
+            assert re.search(r"poll +- +unknown", text), text
 
 
 def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> None:

@@ -12,7 +12,7 @@ EXPECTED_TEXT = {
     "overview.svg": "runs the jobs",
     "page.svg": "OK: cluster prod has no problems",
     "status.svg": "prod: backup failed on web",
-    "top.svg": "RECENT",
+    "top.svg": "3 of 3, 2 needed",
 }
 """A text that each picture must contain."""
 

@@ -118,6 +118,20 @@ MUTANTS = [
         "",
     ),
     (
+        Rule.JOB_SHOWN_FINE,
+        "stopped_cron:all:short",
+        "leader/missed_runs/is_leader_results.py",
+        "if each.election == election and _covers(each, due_ms)]",
+        "if False]",
+    ),
+    (
+        Rule.JOB_SHOWN_FINE,
+        "stopped_cron:all:long",
+        "leader/missed_runs/is_leader_results.py",
+        "if checkpoint.checked_ms < due_ms:",
+        "if False:",
+    ),
+    (
         Rule.UNREPORTED,
         "crashed_agent:leader:short",
         "leader/cron/inventory_lines.py",
