@@ -39,6 +39,13 @@ from leader.model.uncertain_runs import ReportedPeriod
 from leader.model.view import ClusterView
 from leader.records.model import ReplicatedTable
 
+ROUNDING_MS = SECOND_MS
+"""How much later than its stated start a report's period may have begun.
+
+Suppose that a leader confirms the runs of 02:00, and crashes at 02:00:40. The period then begins at about
+02:00:02.9, just after cron's last possible call. The report rounds that down to 02:00:02, which would cast
+doubt on the confirmed runs. So a run in that first second counts only if it is the reason for the report.
+"""
 MAX_MARKED_REPORTS = 50
 """Limits the cost of `possibly_lost_runs` after a day of constant failovers."""
 
@@ -122,9 +129,7 @@ def evaluate(
     for (election, due_ms), jobs in jobs_by_time.items():
         reports = [each for each in evidence.reports if each.election == election and _covers(each, due_ms)]
         outcome, node = _outcome_without_report(evidence, leaderships, election, due_ms, now_ms)
-        # A report's start is rounded down to a second. After a crash in the middle of a minute, that is
-        # second 2, which would cast doubt on the runs of second 0 that the checkpoint has just confirmed.
-        is_doubtful = any(_covers(report, due_ms, SECOND_MS) for report in reports)
+        is_doubtful = any(_covers(report, due_ms, ROUNDING_MS) for report in reports)
         checkpoint = evidence.checkpoints.get(election)
         witnesses = {node, checkpoint.node} if checkpoint else {node}
         for job in jobs:
@@ -191,10 +196,12 @@ def possibly_lost_runs(evidence: IsLeaderEvidence, now_ms: int) -> Steps[dict[Jo
     def due_times(
         schedule: Schedule, zone: TimeZone, periods: tuple[tuple[int, int], ...]
     ) -> tuple[int, ...]:
-        starts = (
-            (max(since_ms - MAX_CALL_DELAY_MS, now_ms - DAY_MS), end_ms) for since_ms, end_ms in periods
-        )
-        return tuple({due_ms for period in starts for due_ms in schedule.due_times(zone, *period)})
+        times: set[int] = set()
+        for since_ms, until_ms in periods:
+            after_ms = max(since_ms - MAX_CALL_DELAY_MS, now_ms - DAY_MS)
+            found = list(schedule.due_times(zone, after_ms, until_ms))
+            times.update([at_ms for at_ms in found if at_ms > after_ms + ROUNDING_MS] or found)
+        return tuple(times)
 
     lost: dict[JobKey, tuple[int, ...]] = {}
     for line in evidence.lines if reports else ():

@@ -179,18 +179,12 @@ OTHERS = (
     PublishedRow("A new node copies that log", "run-log", "a new node copies a full log", ("time",)),
     *(
         PublishedRow(
-            f"CPU of an idle `leader top` with {jobs}, against version 0.8's",
+            f"CPU of `leader top` with 2,000 jobs, {case}",
             "screens",
-            f"`leader top` with {jobs}, idle",
-            ("CPU", "ratio"),
+            f"`leader top` with 2,000 jobs, {case}",
+            ("CPU",),
         )
-        for jobs in ("5 jobs", "2,000 jobs")
-    ),
-    PublishedRow(
-        "CPU of `leader top` with 2,000 jobs and 5 runs a second",
-        "screens",
-        "`leader top` with 2,000 jobs, 5 runs a second",
-        ("CPU",),
+        for case in ("idle", "5 runs a second")
     ),
     *(
         PublishedRow(

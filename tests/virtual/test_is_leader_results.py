@@ -67,6 +67,9 @@ def test_later_crash_leaves_a_confirmed_run_led(cluster):
     leader.agent.kill()
     cluster.wait_until("02:01:40")
     assert results(follower) == {"invoices": f"led {leader.name}", "poll": "may-be-lost"}
+    assert re.findall(r"may be lost: last at (\S+)</title>(\?+)", follower.request("/")[1]) == [
+        ("02:01", "?")
+    ]
 
 
 def test_line_that_the_leader_got_only_after_the_due_time_has_no_result(cluster):

@@ -45,7 +45,8 @@ def test_help_begins_with_a_crontab_and_lists_everyday_commands_first(
     assert "* * * leader is-leader && " in introduction
     assert "SHELL=/usr/bin/leader-once" in introduction
     names = re.findall(r"^  (\S+)", groups, re.MULTILINE)
-    assert names[:2] == ["status", "jobs"]
+    assert names[:3] == ["is-leader", "top", "health"]
+    assert "leader election agent" in introduction
     assert sorted(names) == sorted(COMMANDS)
 
 

@@ -48,7 +48,8 @@ def test_status_of_many_jobs_fits_one_screen_with_the_failing_ones_first() -> No
         assert len(lines) <= LINES_ABOVE_PROMPT, "\n".join(lines)
         rows = [line.split()[0] for line in lines if line.startswith("job-")]
         assert rows[0] == f"job-{(200 - failing) % 200:03}"
-        assert f"and {200 - len(rows)} more, none with a problem: leader jobs" in lines
+        others = f"{failing - len(rows)} of them" if failing > len(rows) else "none"
+        assert f"and {200 - len(rows)} more, {others} with a problem: leader jobs" in lines
 
 
 def test_status_names_each_node_that_is_not_ready_or_has_another_version() -> None:
