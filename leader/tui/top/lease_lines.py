@@ -14,6 +14,10 @@ from leader.tui.top.layout import MIN_NAME_WIDTH
 from leader.tui.top.lines import ScreenLine, shorten_name
 
 BAR_WIDTH = 10
+LATE_RENEWAL_SHARE = 0.4
+"""A leader counts on 9 s of a 10 s lease, and renews it after 3.3 s. Until the next poll, the screen counts
+down by up to 1 s more. So a working leader can show 4.7 s, which is less than half.
+"""
 
 
 def lease_lines(
@@ -42,8 +46,8 @@ def worst_first(agent: ClusterStatusView) -> list[ElectionView]:
 
 
 def is_renewal_late(agent: ClusterStatusView, view: ElectionView) -> bool:
-    """Return whether less than half of the lease is left. A working leader renews it earlier."""
-    return 2 * lease_left_ms(agent, view) < agent.lease_ms
+    """Return whether less of the lease is left than ever is with a working leader."""
+    return lease_left_ms(agent, view) < LATE_RENEWAL_SHARE * agent.lease_ms
 
 
 def voting_servers(agent: ClusterStatusView, view: ElectionView) -> set[str]:

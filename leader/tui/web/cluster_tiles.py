@@ -7,6 +7,7 @@ from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.tui.formatting import cell, has_only_default, leader_cell, short_duration
 from leader.tui.status import NodeEligibilityState, is_observer, node_state
 from leader.tui.table import StyledText
+from leader.tui.timeline import led_for_ms
 from leader.tui.web.markup import Html, badge, element, styled
 
 MAX_BADGES = 5
@@ -36,9 +37,8 @@ def _badges(items: Sequence[StyledText]) -> Html:
 def _leader_tile(view: ClusterStatusView, history: LeadershipHistoryView) -> Html:
     if view.elections and has_only_default(view.elections):
         election = view.elections[0]
-        newest = next((each for each in history.leaderships if each.election == election.election), None)
-        is_current = newest and (newest.node, newest.ended) == (election.leader, "")
-        remark = f"leads for {short_duration(newest.lasted_ms)}" if newest and is_current else ""
+        duration_ms = led_for_ms(election, history.leaderships)
+        remark = "" if duration_ms is None else f"leads for {short_duration(duration_ms)}"
         return _tile("Leader", _line(leader_cell(election), remark))
     led: dict[StyledText, list[str]] = {}
     for election in sorted(view.elections, key=lambda each: bool(each.leader)):

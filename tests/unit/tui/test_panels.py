@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from rich.cells import cell_len
 
+from leader.base.durations import SECOND_NS
 from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView, StallOrClockJumpView
 from leader.model.job_status import IsLeaderResult
 from leader.model.uncertain_runs import POSSIBLY_MISSED
@@ -14,6 +15,7 @@ from leader.tui.top.cluster_panels import cluster_panels
 from leader.tui.top.election_panel import election_panel, timeline
 from leader.tui.top.event_panel import event_panel
 from leader.tui.top.layout import Layout
+from leader.tui.top.model import DashboardStateCache
 from tests.support.derived import report_from_status
 from tests.support.polling import eventually
 from tests.unit.tui.examples import (
@@ -261,6 +263,13 @@ def test_election_says_who_leads_and_how_many_servers_vote(view, line, frame_col
     """Its frame is coloured only if the leadership itself is in trouble."""
     lines = election_panel(view, HISTORY, WALL_MS, 80)
     assert (words_of(lines)[1], lines[0][0].style) == (f"│ {line} │", frame_colour)
+
+
+def test_leader_is_not_called_late_just_before_a_timely_renewal() -> None:
+    """Its status was polled a third of a lease after the last one, and is a second old."""
+    state = DashboardStateCache(lambda _report: {})
+    state.view = replace(LEADING, elections=(replace(LEADING.elections[0], remaining_ms=5650),))
+    assert "web-2 has led for" in text_of(election_panel(state.status_at(SECOND_NS), (), WALL_MS, 80))
 
 
 def test_server_with_an_expired_lease_or_another_holder_is_no_vote() -> None:
