@@ -191,4 +191,4 @@ def test_status_on_terminal_is_coloured_and_fits_width(leader: Node) -> None:
         assert ("\x1b" in terminal.output) is colour
         lines = re.sub(r"\x1b\[[0-9;]*m", "", terminal.output).splitlines()
         assert max(map(len, lines)) <= COLUMNS
-        assert re.search(rf"{leader.name} \(this node\) leads default\b", terminal.output)
+        assert re.search(rf"{leader.name} \(this node\) has led default\b", terminal.output)

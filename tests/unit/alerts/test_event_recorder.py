@@ -1,8 +1,11 @@
 """Alerts for events are stored without the alert service of the node that reports them."""
 
+import json
+
 import pytest
 
-from leader.alerts.event_recorder import EventAlertRecorder, latest_reports_ms
+from leader.alerts.event_recorder import EventAlertRecorder, latest_reports_ms, reported_periods
+from leader.alerts.records import ALERT_SCHEMA
 from leader.base import clock
 from leader.base.durations import HOUR_MS
 from leader.membership.registry import NodeRegistry
@@ -39,6 +42,20 @@ def test_event_is_stored_closed_if_no_node_has_an_alert_command() -> None:
     assert alert.is_closed
     assert latest_reports_ms([alert], alert.raised_ms + HOUR_MS - 1) == {("sync", "default"): alert.raised_ms}
     assert not latest_reports_ms([alert], alert.raised_ms + HOUR_MS)
+
+
+def test_stored_alert_has_the_reports_period_unless_an_older_agent_has_rewritten_it() -> None:
+    """The period then ends when the alert was raised, and covers only the named jobs."""
+    alerts = MemoryTable()
+    EventAlertRecorder(alerts, NodeRegistry(), has_receivers=False).on_event(EVENT | {"count": 300})
+    (alert,) = alerts.values()
+    stored = json.loads(json.dumps(ALERT_SCHEMA.encode(alert)))
+    (period,) = reported_periods([ALERT_SCHEMA.decode(stored)])
+    assert (period.until_ms - period.since_ms, period.may_concern("other")) == (10_000, True)
+    del stored["problem"]["period_ms"]
+    (period,) = reported_periods([ALERT_SCHEMA.decode(stored)])
+    assert (period.since_ms, period.until_ms) == (0, alert.raised_ms)
+    assert (period.may_concern("sync"), period.may_concern("other")) == (True, False)
 
 
 def test_malformed_event_is_logged_and_does_not_reach_the_publisher(caplog: pytest.LogCaptureFixture) -> None:
