@@ -134,7 +134,7 @@ def top(node: Node, keys: bytes, program: Sequence[str] = ()) -> Iterator[Termin
     with on_terminal([*(program or node.program), "top"], environment, TERMINAL_SIZE) as terminal:
         terminal.shows("done")
         terminal.press(keys)
-        terminal.shows("tab focus" if keys == b"\r" else "RESULT")
+        terminal.shows("last success" if keys == b"\r" else "RESULT")
         yield terminal
         assert terminal.process.poll() is None
 

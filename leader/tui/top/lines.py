@@ -19,7 +19,7 @@ ScreenLine = tuple[StyledText, ...]
 
 def line_width(line: ScreenLine) -> int:
     """Return the width of a line in terminal columns."""
-    return sum(cell_len(cell.text) for cell in line)
+    return cell_len("".join([cell.text for cell in line]))
 
 
 def wrap(text: str, width: int) -> list[str]:

@@ -9,14 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import LeadershipHistoryView
 from leader.model.job_status import LateRunForecast
-from leader.tui.top.app import OFFLINE_MESSAGE
+from leader.tui.top.app import OFFLINE_MESSAGE, TopApp
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, PAUSED, node
 from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
-from tests.unit.tui.job_examples import FAILED, JOBS
+from tests.unit.tui.job_examples import FAILED, JOBS, WALL_MS
 
 SNAPSHOTS = Path(__file__).with_name("screens")
 GAINED = {"event": "gained", "election": "default", "node": "web-2", "at": "2026-01-02T03:04:05Z", "term": 7}
@@ -71,6 +72,18 @@ async def test_top_refreshes_immediately_on_event(monkeypatch: pytest.MonkeyPatc
         await shows(pilot, "8.2s")
         await pilot.press("4")
         await shows(pilot, "03:04:05", "gained")
+
+
+async def test_one_stalled_redraw_does_not_delay_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The machine stands still for a minute in the middle of it. No event announces the new leader."""
+    agent, clock_ns = FakeAgent(), [0]
+    async with TopApp(agent, lambda: clock_ns[0], lambda: WALL_MS).run_test() as pilot:
+        await shows(pilot, "web-1")
+        with monkeypatch.context() as patch:
+            patch.setattr(pilot.app, "_draw", lambda: clock_ns.insert(0, MINUTE_NS))
+            pilot.app.draw()
+        agent.view = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),))
+        await shows(pilot, "web-9")
 
 
 async def test_empty_events_pane_points_to_history_command() -> None:
