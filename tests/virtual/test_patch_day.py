@@ -1,5 +1,7 @@
 """Step 4 of the manual's patch day passes only once the next machine can be drained and rebooted."""
 
+import re
+
 import pytest
 
 from tests.support.patch_day import missing_status_lines
@@ -52,4 +54,5 @@ def test_status_shows_no_pause_immediately_after_resume(cluster):
     node.output_of("leader pause")
     cluster.wait(seconds=30)
     node.output_of("leader resume")
-    assert node.terminal_output("leader status") == before
+    after = node.terminal_output("leader status")
+    assert re.sub(r"led for \w+", "", after) == re.sub(r"led for \w+", "", before)

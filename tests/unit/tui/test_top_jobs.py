@@ -157,11 +157,11 @@ async def test_long_command_is_cut_before_took_and_schedule_are_dropped(size) ->
     agent = agent_with(replace(JOBS, jobs=(unnamed, named)))
     agent.commands = {unnamed.lines[0]: "rsync" + " --exclude=cache" * 12}
     async with top(agent, size) as pilot:
-        await shows(pilot, "rsync --excl", "\nsend-reminder-mails ", "TOOK", "SCHEDULE")
+        await shows(pilot, "rsync --excl", "│ send-reminder-mails ", "TOOK", "SCHEDULE")
 
 
-async def test_location_is_cut_before_took_and_schedule_are_dropped() -> None:
-    """A user who cannot read the line sees its location beside the generated name."""
+async def test_long_location_does_not_displace_took_and_schedule() -> None:
+    """The user cannot read the line, so a location that fits would be kept before them."""
     job = UNNAMED.jobs[0]
     line = replace(job.lines[0], file="/etc/cron.d/nightly-maintenance-of-the-shop-database")
     async with top(agent_with(replace(JOBS, jobs=(replace(job, lines=(line,)), JOBS.jobs[-1])))) as pilot:
@@ -202,12 +202,12 @@ async def test_narrow_table_names_the_node_of_a_run_outside_the_leader(view, nod
     """The header shows only the leader, so the run would seem to be there. Names often differ at the end."""
     async with top(agent_with(report_with_run_on(node), view), (width, 24)) as pilot:
         await shows(pilot, "reindex", "NODE")
-        assert re.search(rf"^reindex .* running +1m1s .*{re.escape(node)}", screen(pilot), re.MULTILINE)
+        assert re.search(rf"^(│ )?reindex .* running +1m1s .*{re.escape(node)}", screen(pilot), re.MULTILINE)
 
 
 async def test_run_on_the_leader_displaces_no_column() -> None:
     """Otherwise the columns would change whenever a job starts or ends."""
-    async with top(agent_with(report_with_run_on(LED.leader))) as pilot:
+    async with top(agent_with(report_with_run_on(LED.leader)), (70, 24)) as pilot:
         await shows(pilot, "reindex", "SCHEDULE")
         assert "NODE" not in screen(pilot)
 
@@ -218,15 +218,15 @@ async def test_next_run_has_no_countdown_without_a_majority() -> None:
     async with top(agent) as pilot:
         await shows(pilot, "never run  unknown")
         agent.view = LEADING
-        await shows(pilot, "never run  1h")
+        await shows(pilot, "never run       1h")
 
 
 async def test_key_hints_say_that_pause_affects_the_node() -> None:
     """The keys beside it affect the selected job."""
-    async with top(agent_with()) as pilot:
+    async with top(agent_with(), (100, 24)) as pilot:
         await shows(pilot, "R run", "p pause node")
         await pilot.press("2")
-        await shows(pilot, "p pause node  u resume")
+        await shows(pilot, "escape back  p pause node")
 
 
 @pytest.mark.parametrize("run_count", [1, 200])
