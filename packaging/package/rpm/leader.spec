@@ -11,7 +11,7 @@
 Name: leader
 Version: @version@
 Release: 1
-Summary: Leader election agent without Kubernetes
+Summary: Agent for leader election without Kubernetes
 License: MIT
 Packager: @maintainer@
 # The bundled Python packages are private, and must not satisfy other packages' dependencies.
