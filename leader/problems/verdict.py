@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from enum import IntEnum
+from functools import cached_property
 
 from leader.base.immutable import immutable
 from leader.base.plurals import format_count
@@ -46,7 +47,7 @@ class Verdict:
     is_scanned: bool = True
     short_names: Mapping[str, str] = field(default_factory=dict)
 
-    @property
+    @cached_property
     def problems(self) -> list[Problem]:
         """The problems to show, grouped by kind: critical ones first, and those that are over last."""
         if self.is_pending:
@@ -55,7 +56,7 @@ class Verdict:
         kinds = {kind: rank for rank, kind in enumerate(dict.fromkeys(each.key[0] for each in problems))}
         return sorted(problems, key=lambda p: (-severity_of(p), p.properties.is_past, kinds[p.key[0]]))
 
-    @property
+    @cached_property
     def folded_problems(self) -> list[Problem]:
         """The problems for a screen. A lost majority is one, and so are all lost runs, which come last."""
         problems = fold_lost_majority(self.problems)

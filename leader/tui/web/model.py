@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field, fields
+from functools import cached_property
 from urllib.parse import parse_qsl, urlencode
 
 from leader.base.immutable import immutable
@@ -101,7 +102,7 @@ class WebPageData:
     day: DaySummary | None = None
     runs: RunListing | None = None
 
-    @property
+    @cached_property
     def verdict(self) -> Verdict:
         """The verdict with which the page begins."""
         return Verdict(self.view, self.problems, self.is_pending, self.reminders)
