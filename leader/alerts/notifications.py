@@ -9,6 +9,7 @@ from leader.base import subprocesses
 from leader.base.digests import blake2b_digest
 from leader.base.durations import SECOND_MS
 from leader.base.logs import log
+from leader.base.redaction import redact_command
 from leader.model.faults import NO_FAULT, FaultText
 
 NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // SECOND_MS
@@ -47,5 +48,5 @@ class AlertCommandRunner:
                 hint = ", so a program is missing" if result.code == NOT_FOUND_EXIT_CODE else ""
                 error, write = FaultText(result.outcome + hint, result.last_line), log.warning
         fields = {"jobs": len(message.jobs), "bytes": len(message.text.encode())}
-        write("the hook %s %s", self._command, error, extra={"fields": fields})
+        write("the hook %s %s", redact_command(self._command), error, extra={"fields": fields})
         return error

@@ -15,9 +15,10 @@ from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
 from leader.base.plurals import format_count
+from leader.base.redaction import redact_value
 from leader.base.sanitize import printable
 from leader.cli.problems import send_test_alert
-from leader.config.address import hide_password, parse_address
+from leader.config.address import parse_address
 from leader.config.keys import VARIABLES
 from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
@@ -190,24 +191,14 @@ def _run_quorum_change(
     # `leader config check` runs before each reload, and should not wait for this import.
     from leader.cli.quorum import plan_change, run_change  # noqa: PLC0415
 
-    command = [
-        "leader",
-        "quorum",
-        *(["--lease", lease] if lease else ["--set", *map(_hide_secrets, addresses)]),
-    ]
+    # The addresses are not validated yet, so any part of them may be a password.
+    command = ["leader", "quorum", *(["--lease", redact_value(lease)] if lease else ["--set", "ADDRESSES"])]
     for destination in destinations:
         command += ["--ssh", destination]
     if file:
         command += ["--config", file]
     print(f"Running: {printable(shlex.join(command))}", flush=True)
     run_change(plan_change(file, addresses, lease), destinations, (), abort=False)
-
-
-def _hide_secrets(argument: str) -> str:
-    """Redact an argument of --set. A URL with a password is refused, but only after it has been printed."""
-    # One argument may list several addresses, which would be redacted as a single malformed one.
-    is_harmless = all(hide_password(address) == address for address in argument.replace(",", " ").split())
-    return argument if is_harmless else hide_password(argument)
 
 
 def _run_change(change: SettingChange, destinations: Sequence[str], file: str | None) -> None:

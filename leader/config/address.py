@@ -10,7 +10,7 @@ import re
 import socket
 from dataclasses import field
 from ipaddress import IPv6Address, ip_address
-from posixpath import normpath
+from posixpath import exists, normpath
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from leader.base.immutable import immutable
@@ -24,12 +24,8 @@ UNVERIFIED_TLS_OPTION = "ssl_cert_reqs=none"
 _ESCAPES = "within a password write %40 for @, %2F for /"
 _PLACEHOLDER = r"\$\w+|\$\{\w+\}|\{\{ ?[\w.]+ ?\}\}|<[\w -]+>|%\w+%"
 """An unexpanded template placeholder in place of a host."""
-_SAFE_LOCATION = re.compile(
-    rf"([\w.-]*|\[[\da-fA-F:.]*\]|{_PLACEHOLDER})(:\d*)?(/[\w./-]*)?"
-    rf"([?&](db=\d*|{UNVERIFIED_TLS_OPTION}))*",
-    re.ASCII,
-)
-"""A host with port and database, or a path. Anything else may be part of a password."""
+_LOGIN_IN_PATH = re.compile(r".*@(?=/)|[^:]*:.*@[^/]*|.*(?i:password=)[^/]*", re.DOTALL)
+"""The start of a socket's path, if it looks like a login. `/run/redis@a/redis.sock` does not."""
 _MULTIPLE_URLS = re.compile(rf",\s*({'|'.join(SCHEMES)})://", re.IGNORECASE)
 _NAME = re.compile(r"([\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 _NUMBERS = re.compile(r"[\d.]+|0x[\da-f.x]*", re.ASCII | re.IGNORECASE)
@@ -49,7 +45,7 @@ class RedisAddress:
     port: int
     db: int
     path: str
-    username: str
+    username: str = field(repr=False)
     password: str = field(repr=False)
     verifies_certificate: bool = True
 
@@ -86,8 +82,7 @@ def parse_address(url: str) -> RedisAddress:
     parts, verifies_certificate = _take_tls_option(_split(url))
     path = unquote(parts.path)
     if parts.scheme == "unix":
-        if parts.hostname or not path.startswith("/"):
-            raise ValueError("must have three slashes before an absolute path, as unix:///run/redis.sock")
+        _check_socket_path(parts)
         return RedisAddress("unix", "", 0, _database(parts, ""), normpath(path), *_credentials(parts))
     if _BARE_IPV6.fullmatch(parts.netloc.rpartition("@")[2]):
         raise ValueError("must have an IPv6 address in brackets, as redis://[fd00::1]:6379")
@@ -104,12 +99,9 @@ def parse_address(url: str) -> RedisAddress:
     )
 
 
-def hide_password(url: str) -> str:
-    """Redact anything in a URL that may be a secret, even if the URL is malformed."""
-    scheme, separator, rest = url.rpartition("://") if url.count("://") == 1 else ("", "", url)
-    _, at, host = rest.rpartition("@")
-    location = host if _SAFE_LOCATION.fullmatch(host) else "…"
-    return f"{scheme}{separator}***@{location}" if at else f"{scheme}{separator}{location}"
+def is_meant_as_url(argument: str) -> bool:
+    """Return whether an argument has a scheme, a login or an option, and so is more than a host and port."""
+    return "://" in argument or bool(set(argument) & set("@?="))
 
 
 def canonical_host(host: str) -> str:
@@ -168,6 +160,22 @@ def _take_tls_option(parts: SplitResult) -> tuple[SplitResult, bool]:
     if given and parts.scheme != "rediss":
         raise ValueError("must begin with rediss:// if it has ssl_cert_reqs, which is an option for TLS")
     return parts._replace(query="&".join(option for option in options if option not in given)), not given
+
+
+def _check_socket_path(parts: SplitResult) -> None:
+    """Raise ValueError if the path is not absolute, or seems to contain a part of the password.
+
+    In `unix://:pass/word@/run/redis.sock`, the password's slash begins the path `/word@/run/redis.sock`,
+    which would be published as the server's name. A directory can really have such a name, so one that
+    exists is accepted.
+    """
+    if parts.hostname or not unquote(parts.path).startswith("/"):
+        raise ValueError("must have three slashes before an absolute path, as unix:///run/redis.sock")
+    login = _LOGIN_IN_PATH.match(parts.netloc.rpartition("@")[2] + parts.path)
+    if login and not exists(unquote(login[0])):
+        raise ValueError(
+            f"must have its login before the path, as unix://:PASSWORD@/run/redis.sock ({_ESCAPES})"
+        )
 
 
 def _check_host(host: str) -> None:

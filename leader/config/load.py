@@ -16,6 +16,7 @@ from dataclasses import replace
 from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS, format_duration
 from leader.base.files import read_limited
 from leader.base.paths import may_exist
+from leader.base.redaction import redact_urls, redact_value
 from leader.config import rules
 from leader.config.keys import VARIABLES
 from leader.config.model import (
@@ -229,6 +230,7 @@ def _read_text(path: str) -> str:
         text = read_limited(path, MAX_FILE_BYTES).removeprefix(codecs.BOM_UTF8).decode()
         return text.replace("\r\n", "\n").replace("\r", "\n")
     except FileNotFoundError:
+        path = redact_urls(path)  # a server's URL, given in place of the file
         raise ConfigurationError(
             f"{path} is not there: write it with `leader config init --config {path}`"
         ) from None
@@ -248,6 +250,8 @@ def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
     The message points out Unicode characters that only look like a plain space or quote.
     """
     reason, _, position = str(error).removesuffix(")").rpartition(" (at ")
+    # Some reasons quote a key, which may be a misplaced URL.
+    reason = re.sub(r"""\(?['"].*['"],?\)?""", lambda quoted: _redact_key(quoted[0]), reason)
     message = f"{position}: {reason[:1].lower()}{reason[1:]}"
     if match := re.fullmatch(r"line (\d+), column (\d+)", position):
         line, column = map(int, match.groups())
@@ -257,6 +261,11 @@ def _syntax_error(error: tomllib.TOMLDecodeError, text: str) -> str:
                 f"; write {unicodedata.name(character, 'a sign')} (U+{ord(character):04X}) as plain ASCII"
             )
     return message
+
+
+def _redact_key(quoted: str) -> str:
+    """Hide what a syntax error quotes if it may be a URL, but not a single character such as '='."""
+    return quoted if len(quoted) <= len("'='") else redact_value(quoted)
 
 
 def _cluster(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> str:
@@ -290,7 +299,9 @@ def _checked_name(value: str, key: str, diagnostics: ConfigDiagnostics) -> str:
     try:
         return rules.name(value)
     except ValueError as error:
-        diagnostics.add_value_error(key, value, f"{error}; set node.name, LEADER_NODE or --node")
+        diagnostics.add_value_error(
+            key, redact_value(value), f"{error}; set node.name, LEADER_NODE or --node"
+        )
         return ""
 
 
@@ -303,7 +314,7 @@ def _elections(
         try:
             rules.name(name)
         except ValueError as error:
-            diagnostics.add_value_error("elections", name, f"an election's name {error}")
+            diagnostics.add_value_error("elections", redact_value(name), f"an election's name {error}")
         elections[name] = _election(name, table.table(name), PREEMPT_DELAY_LEASES * lease_ms)
     return elections or {"default": ElectionConfig("default")}
 

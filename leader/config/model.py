@@ -40,9 +40,11 @@ class RedisServerConfig:
     port: int
     db: int
     path: str
-    username: str
+    username: str = field(repr=False)
     password: str = field(repr=False)
     canonical: tuple[str, int, int]
+    has_own_login: bool = False
+    """Whether the URL has a user or a password."""
     has_own_password: bool = False
     verifies_certificate: bool = True
 

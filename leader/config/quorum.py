@@ -9,12 +9,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from leader.base.durations import HOUR_MS
+from leader.base.redaction import redact_value
 from leader.config import rules
-from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, hide_password, parse_address
+from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, parse_address
 from leader.config.certificates import TlsFileError, client_context
 from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
 from leader.config.secrets import read_password, warn_if_exposed
-from leader.config.table import ConfigDiagnostics, TomlTableReader, redact
+from leader.config.table import ConfigDiagnostics, TomlTableReader
 
 DEFAULT_LEASE_MS = 10_000
 MIN_LEASE_MS = 1_000
@@ -35,7 +36,7 @@ class ServerListEntry(NamedTuple):
 
 
 class RedisLogin(NamedTuple):
-    """The default Redis user name and password, used for server URLs without credentials."""
+    """The default Redis user name and password, for server URLs that lack them."""
 
     username: str
     password: str
@@ -99,7 +100,8 @@ def _previous(
         instances = tuple(
             _reuse_current(_instance(entry, login), current, entry.key, diagnostics) for entry in listed
         )
-    if previous_lease_ms == lease_ms and {i.canonical for i in instances} == {i.canonical for i in current}:
+    has_same_servers = {i.canonical for i in instances} == {i.canonical for i in current}
+    if instances and has_same_servers and previous_lease_ms == lease_ms:
         diagnostics.add_error(_PREVIOUS, "has the same servers and lease as [quorum]: give the old values")
     return PreviousQuorumConfig(instances, previous_lease_ms)
 
@@ -135,8 +137,9 @@ def _instance(entry: ServerListEntry, login: RedisLogin) -> RedisServerConfig:
         db=address.db,
         path=address.path,
         username=address.username if own else login.username,
-        password=address.password if own else login.password,
+        password=address.password or login.password,
         canonical=address.canonical,
+        has_own_login=own,
         has_own_password=bool(address.password),
         verifies_certificate=address.verifies_certificate,
     )
@@ -167,26 +170,29 @@ def _entries(given: object, key: str, diagnostics: ConfigDiagnostics) -> list[Se
         case list():
             return _parse_entries(((f"{key}[{at}]", "", url) for at, url in enumerate(given)), diagnostics)
         case dict():
-            return _parse_entries(((f"{key}.{name}", name, url) for name, url in given.items()), diagnostics)
+            named = ((f"{key}.{redact_value(name)}", name, url) for name, url in given.items())
+            return _parse_entries(named, diagnostics)
         case _:
-            diagnostics.add_value_error(
-                key, redact("", given), 'must be a list such as ["redis://10.0.0.11:6379"]'
-            )
+            diagnostics.add_error(key, 'must be a list such as ["redis://10.0.0.11:6379"]')
     return []
 
 
 def _parse_entries(
     entries: Iterable[tuple[str, str, object]], diagnostics: ConfigDiagnostics
 ) -> list[ServerListEntry]:
-    """Parse Redis servers given as (configuration key, server name, URL); report and skip invalid ones."""
-    good = []
+    """Parse Redis servers given as (configuration key, server name, URL); return none if any is invalid.
+
+    No message quotes an invalid URL, since its password could be anywhere. The valid ones beside it are not
+    safe either: LEADER_QUORUM splits `redis://pass word@host` at the space, which makes `pass` a host.
+    """
+    good, is_valid = [], True
     for key, name, url in entries:
-        shown_url = redact(name, hide_password(url) if isinstance(url, str) else url)
         try:
             address = parse_address(rules.text(url))
             good.append(ServerListEntry(rules.name(name) if name else address.name, key, address))
         except ValueError as error:
-            diagnostics.add_value_error(key, shown_url, str(error))
+            diagnostics.add_error(key, str(error))
+            is_valid = False
             continue
         if not address.verifies_certificate:
             diagnostics.note(
@@ -199,10 +205,10 @@ def _parse_entries(
         elif address.username:
             diagnostics.note(
                 key,
-                "names a user without a password; if that is the password, write a colon before it, as in "
-                "redis://:PASSWORD@HOST",
+                "names a user, who logs in with quorum.password_file; if that name is the password, "
+                "write a colon before it, as in redis://:PASSWORD@HOST",
             )
-    return good
+    return good if is_valid else []
 
 
 def _check_list(listed: list[ServerListEntry], key: str, diagnostics: ConfigDiagnostics) -> None:

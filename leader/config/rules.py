@@ -161,7 +161,7 @@ def host_and_port(value: object) -> str:
     """Validate a listen address, such as `127.0.0.1:8009` or `[::1]:8009`."""
     host, _, port = value.rpartition(":") if isinstance(value, str) else ("", "", "")
     bracketed = host.startswith("[") and host.endswith("]")
-    is_host = _is_valid_host(host) and (bracketed or ":" not in host)
+    is_host = _is_valid_host(host) and "@" not in host and (bracketed or ":" not in host)
     if not is_host or not port.isdecimal() or not 0 < int(port) <= 65_535:
         raise ValueError('must be host and port, such as "127.0.0.1:8009"')
     return f"{host}:{port}"

@@ -1,7 +1,8 @@
 """TOML output for `leader config init` and `leader config show`.
 
 Once filled in, the example passes `leader config check`. The effective configuration shows each value's
-origin and can be loaded again, except that passwords in URLs are redacted.
+origin and can be loaded again, except that logins in URLs, and the arguments of commands with URLs, are
+redacted.
 """
 
 import json
@@ -10,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 
 from leader.base.durations import format_duration
+from leader.base.redaction import redact_command, redact_value
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.config.keys import SECTIONS, VARIABLES, ConfigKeyDoc, ConfigSectionDoc
 from leader.config.model import (
@@ -71,7 +73,7 @@ def _lines(config: Config) -> Iterator[str]:
     yield from _table(config, "node", {"name": config.node.name, "observer": config.node.observer or None})
     yield from ("", "[quorum]", f"# fingerprint {quorum.fingerprint}, majority {quorum.majority}")
     settings = {"lease": format_duration(quorum.lease_ms), "generation": quorum.generation}
-    names = {"username": quorum.username or None, "password_file": quorum.password_file or None}
+    names = {"username": redact_value(quorum.username) or None, "password_file": quorum.password_file or None}
     yield from _entries(config, "quorum", {**settings, **names})
     yield from _instances(config, "quorum", quorum.instances)
     if quorum.tls != TlsConfig():
@@ -89,7 +91,8 @@ def _lines(config: Config) -> Iterator[str]:
     if config.watchdog != WatchdogConfig():
         yield from _table(config, "watchdog", _watchdog(config.watchdog))
     if config.jobs != JobsConfig():
-        yield from _table(config, "jobs", asdict(config.jobs))
+        commands = _redacted_commands(config.jobs.on_trouble)
+        yield from _table(config, "jobs", {**asdict(config.jobs), "on_trouble": commands})
     settings = {"listen": api.listen or None, "group": api.group, "socket_mode": f"{api.socket_mode:04o}"}
     yield from _table(config, "api", settings)
 
@@ -114,14 +117,17 @@ def _election(election: ElectionConfig) -> Mapping[str, object]:
     values["follow_cron"] = election.follow_cron
     if not (election.on_gained or election.on_lost):
         return values
-    hooks = {"on_gained": election.on_gained, "on_lost": election.on_lost}
+    hooks = {
+        "on_gained": _redacted_commands(election.on_gained),
+        "on_lost": _redacted_commands(election.on_lost),
+    }
     return {**values, **hooks, "hook_timeout": format_duration(election.hook_timeout_ms)}
 
 
 def _fitness(fitness: HealthCheckConfig) -> Mapping[str, object]:
     memory = fitness.max_memory_percent
     return {
-        "command": fitness.command or None,
+        "command": [redact_value(argument) for argument in fitness.command] or None,
         "interval": format_duration(fitness.interval_ms),
         "timeout": format_duration(fitness.timeout_ms),
         "rise": fitness.rise,
@@ -156,10 +162,12 @@ def _origin(config: Config, key: str, width: int) -> str:
 
 
 def _redacted_url(instance: RedisServerConfig) -> str:
-    """Return the URL with asterisks in place of an embedded password."""
-    if not instance.has_own_password:
-        return instance.url
-    return instance.url.replace("://", f"://{instance.username}:***@", 1)
+    """Return the URL with asterisks in place of its login. A password without its colon is a user name."""
+    return instance.url.replace("://", "://***@", 1) if instance.has_own_login else instance.url
+
+
+def _redacted_commands(commands: tuple[str, ...]) -> list[str]:
+    return [redact_command(command) for command in commands]
 
 
 def _toml(value: object) -> str:

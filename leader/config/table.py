@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from leader.config.address import hide_password
+from leader.base.redaction import HIDDEN, may_hold_url, redact_value
 from leader.config.keys import SECTIONS
 
 T = TypeVar("T")
@@ -62,7 +62,7 @@ class RedactedValue:
     """A placeholder for a value that must not appear in messages."""
 
     def __str__(self) -> str:
-        return "…"
+        return HIDDEN
 
 
 REDACTED = RedactedValue()
@@ -79,9 +79,15 @@ def redact(key: str, value: object) -> object:
     name = key.lower()
     if any(word in name for word in _SECRETS) or _closest_match(name, _SECRETS):
         return REDACTED
-    if isinstance(value, str):
-        return hide_password(value) if set(value) & set("@:") else value
-    return value if isinstance(value, int | float) else REDACTED
+    return _redact_url(value) if isinstance(value, str | int | float) else REDACTED
+
+
+def _redact_url(value: object) -> object:
+    """Hide a value if any of its strings may contain a URL."""
+    if isinstance(value, dict | list):
+        items = [*value, *value.values()] if isinstance(value, dict) else value
+        return REDACTED if any(_redact_url(item) is REDACTED for item in items) else value
+    return REDACTED if isinstance(value, str) and may_hold_url(value) else value
 
 
 def format_value(value: object) -> str:
@@ -118,7 +124,8 @@ class TomlTableReader:
         return key in self._values
 
     def key(self, name: str) -> str:
-        """Return the full dotted name of a key in this table."""
+        """Return the full dotted name of a key in this table, for messages."""
+        name = redact_value(name)  # a list of one URL on a line of its own is a table's header
         return f"{self._path}.{name}" if self._path else name
 
     def take(self, key: str, rule: Callable[[object], T], default: T, variable: str = "") -> T:
@@ -180,5 +187,5 @@ class TomlTableReader:
         try:
             return rule(value)
         except ValueError as error:
-            diagnostics.add_value_error(variable or key, value, str(error))
+            diagnostics.add_value_error(variable or key, _redact_url(value), str(error))
             return default

@@ -165,7 +165,7 @@ class RedisProbeResult:
 
     name: str
     url: str
-    user: str
+    user: str = field(repr=False)
     problem: RedisProblem | None = None
     server: str = ""
     process: str = ""

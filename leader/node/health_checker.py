@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from leader.base import subprocesses
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from leader.base.event_bus import AgentEventBus
+from leader.base.redaction import redact_command
 from leader.base.scheduling import run_in_thread
 from leader.base.snapshot import FIRST_CHECK_PENDING, HostResourceUsage
 from leader.config.model import HealthCheckConfig
@@ -125,23 +126,24 @@ class HealthChecker:
         If the previous command could not be killed, for example on a hung disk, wait for that one instead.
         """
         command = self._limits.command
+        program = redact_command(command[0])  # by mistake, it may be a whole command line
         if self._command_task is None:
             self._command_task = asyncio.create_task(
                 subprocesses.run(command, self._timeout_s, self._environment, contained=True)
             )
         await asyncio.wait([self._command_task], timeout=self._timeout_s + subprocesses.KILL_GRACE_S)
         if not self._command_task.done():
-            return [f"the health check {command[0]} timed out, and cannot be killed"]
+            return [f"the health check {program} timed out, and cannot be killed"]
         task, self._command_task = self._command_task, None
         try:
             result = task.result()
         except OSError as error:
-            return [f"the health check {command[0]} cannot be started ({error.strerror})"]
+            return [f"the health check {program} cannot be started ({error.strerror})"]
         if result.code == 0:
             return []
         outcome = "timed out" if result.code is None else result.outcome
         return [
-            f"the health check {command[0]} {outcome}" + (f": {result.last_line}" if result.last_line else "")
+            f"the health check {program} {outcome}" + (f": {result.last_line}" if result.last_line else "")
         ]
 
     async def _read_vitals(self) -> list[str]:

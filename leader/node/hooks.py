@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping
 from leader.base import subprocesses
 from leader.base.durations import SECOND_MS
 from leader.base.logs import log
+from leader.base.redaction import redact_command
 from leader.config.model import ElectionConfig
 from leader.election.rules.coordinator import RunLeadershipHooks
 
@@ -75,13 +76,13 @@ async def run_hook(
 
     `environment` holds extra variables for the command. `fields` are added to the log message.
     """
-    extra = {"fields": fields}
+    extra, shown = {"fields": fields}, redact_command(command)
     try:
         result = await subprocesses.run(("/bin/sh", "-c", command), timeout_s, environment)
     except OSError as error:
-        log.error("the hook %s cannot be started (%s)", command, error.strerror, extra=extra)
+        log.error("the hook %s cannot be started (%s)", shown, error.strerror, extra=extra)
         return
     if result.code is None:
-        log.error("the hook %s was killed: it ran longer than hook_timeout", command, extra=extra)
+        log.error("the hook %s was killed: it ran longer than hook_timeout", shown, extra=extra)
     elif result.code != 0:
-        log.warning("the hook %s %s", command, result.outcome, extra=extra)
+        log.warning("the hook %s %s", shown, result.outcome, extra=extra)

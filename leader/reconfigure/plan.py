@@ -3,11 +3,11 @@
 import os
 import re
 import tomllib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, hide_password, parse_address
+from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, is_meant_as_url, parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document
 from leader.config.model import Config, RedisServerConfig
@@ -151,41 +151,53 @@ def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[st
     urls = listed.values() if isinstance(listed, Mapping) else listed
     known = {server.canonical: (server.name, url) for server, url in zip(servers, urls, strict=True)}
     entries: dict[str, str] = {}
-    for address in _split_at_commas(addresses):
-        url, parsed = _parse_argument(address, current.config)
-        name, url = known.get(parsed.canonical, (re.sub(r"\W+", "-", parsed.name).strip("-"), url))
+    for given, parsed in _parse_arguments(addresses, current.config):
+        name, url = known.get(parsed.canonical, (re.sub(r"\W+", "-", parsed.name).strip("-"), given))
         if parse_address(url).verifies_certificate != parsed.verifies_certificate:
             raise UsageError(
                 f"{name} is listed already and keeps its URL: to add or remove {UNVERIFIED_TLS_OPTION}, "
                 f"edit {current.config.source} on each node, and reload"
             )
         if name in entries:
-            raise UsageError(f"{address} is listed twice: each server has one vote")
+            raise UsageError(f"{parsed.name} is listed twice: each server has one vote")
         entries[name] = url
     entries = {name: url for name, url in known.values() if name in entries} | entries
     return entries if isinstance(listed, Mapping) else list(entries.values())
 
 
-def _split_at_commas(arguments: Sequence[str]) -> Iterator[str]:
-    """Yield the addresses in arguments such as `a,b,c`, which `leader setup` accepts too."""
-    for argument in arguments:
-        # A comma may be part of a password, whose pieces must not appear in error messages.
-        yield from [argument] if "@" in argument else argument.replace(",", " ").split() or [argument]
+def _parse_arguments(arguments: Sequence[str], config: Config) -> list[tuple[str, RedisAddress]]:
+    """Validate the Redis servers on the command line, and return each one's URL and parsed address.
+
+    An argument may list several, as in `a,b,c`. A comma or a space may also be part of a password, whose
+    pieces then look like addresses. So no message quotes an address until all have proved valid.
+    """
+    addresses = [
+        address
+        for argument in arguments
+        for address in ([argument] if "@" in argument else argument.replace(",", " ").split() or [argument])
+    ]
+    # The URLs come first, because the advice for a host with a port quotes it.
+    parsed = {
+        number: _parse_argument(number, address, config)
+        for number, address in sorted(enumerate(addresses, 1), key=lambda item: not is_meant_as_url(item[1]))
+    }
+    is_local_cluster = parse_address(config.quorum.instances[0].url).on_this_machine
+    for _, address in parsed.values():
+        if address.on_this_machine and not is_local_cluster:
+            raise UsageError(f"other machines cannot reach {address.name}: use a network address")
+    return [parsed[number] for number in sorted(parsed)]
 
 
-def _parse_argument(address: str, config: Config) -> tuple[str, RedisAddress]:
-    """Validate a Redis server address from the command line, and return its URL and parsed address."""
-    servers = config.quorum.instances
+def _parse_argument(number: int, address: str, config: Config) -> tuple[str, RedisAddress]:
+    """Return the URL and the parsed address of one server. `number` is its position, for messages."""
     if "://" not in address and not runs_servers(config):
-        raise UsageError(f"this cluster uses external Redis servers: give URLs, such as {servers[0].url}")
-    url = address if "://" in address else server_url(address)
+        example = config.quorum.instances[0].url
+        raise UsageError(f"this cluster uses external Redis servers: give URLs, such as {example}")
+    url = address if is_meant_as_url(address) else server_url(address)
     try:
         parsed = parse_address(url)
     except ValueError as error:
-        shown = hide_password(address)
-        raise UsageError(f"{'each address' if shown == '…' else shown} {error}") from None
+        raise UsageError(f"address {number} {error}") from None
     if parsed.password:
         raise UsageError("other users can see a password in a URL here: put it into quorum.password_file")
-    if parsed.on_this_machine and not parse_address(servers[0].url).on_this_machine:
-        raise UsageError(f"other machines cannot reach {address}: use a network address")
     return url, parsed

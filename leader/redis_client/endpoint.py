@@ -9,7 +9,7 @@ from dataclasses import field, replace
 from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.address import RedisAddress, parse_address
 from leader.config.secrets import read_password_file
 from leader.errors import ConfigurationError
 
@@ -21,7 +21,7 @@ class RedisCredentials:
     A login in a server's URL overrides this user name and password.
     """
 
-    username: str = ""
+    username: str = field(default="", repr=False)
     password: str = field(default="", repr=False)
     password_file: str = ""
     """Path to re-read the password from, so that it can be rotated while the agent runs."""
@@ -58,11 +58,13 @@ class RedisEndpoint:
         try:
             address = parse_address(url)
         except ValueError as error:
-            raise ConfigurationError(f"the URL {hide_password(url)} {error}") from error
-        if address.username or address.password:
+            raise ConfigurationError(f"the URL of a Redis server {error}") from error
+        if address.password:
             credentials = replace(
                 credentials, username=address.username, password=address.password, password_file=""
             )
+        elif address.username:
+            credentials = replace(credentials, username=address.username)
         return cls(address, credentials)
 
     @property

@@ -4,6 +4,9 @@ The first matching rule wins. Patterns match anywhere in the reply, because Redi
 errors and wording varies between versions. Templates can use the server's `{name}`, `{place}` (address)
 and `{user}`, our `{cluster}`, the pattern's groups, and `{COMMAND}` in upper case. `{at}` is " at {place}",
 unless the name already has the address.
+
+Only an error that follows a successful login may name `{user}`. In `redis://PASSWORD@HOST`, which redis-cli
+accepts, the user name is the password.
 """
 
 from enum import StrEnum
@@ -159,8 +162,9 @@ ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
     RedisErrorMessageRule(
         RedisProblemKind.WRONG_PASSWORD,
         r"WRONGPASS|(?i:invalid password|invalid username)",
-        "Redis server {name} refuses the password of user {user}, or has disabled that user; "
-        "correct username and password_file under [quorum], or the URL",
+        "Redis server {name} refuses the password or the user name, or has disabled that user; "
+        "correct username and password_file under [quorum], or the URL, where a colon must precede "
+        "the password, as in redis://:PASSWORD@HOST",
     ),
     RedisErrorMessageRule(
         RedisProblemKind.NOT_AUTHENTICATED,

@@ -9,6 +9,7 @@ import re
 import socket
 import ssl
 from collections.abc import Iterator
+from dataclasses import field
 
 from redis.exceptions import InvalidResponse
 
@@ -128,7 +129,7 @@ class RedisErrorContext:
     name: str
     location: str
     cluster: str
-    user: str = "default"
+    user: str = field(default="default", repr=False)
     tls: bool = False
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import tomlkit
 
 from leader.base.durations import format_duration
-from leader.config.address import parse_address
+from leader.config.address import is_meant_as_url, parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document, load
 from leader.config.model import Config, RedisServerConfig
@@ -87,7 +87,7 @@ def create_cluster(
             f"{len(addresses)} is not a supported number of Redis servers: list 1, 3 or 5; with two "
             "machines, a small third one is enough, which joins with `leader setup --join --observer`"
         )
-    are_external = any("://" in address for address in addresses)
+    are_external = any(map(is_meant_as_url, addresses))
     urls = list(addresses) if are_external else [server_url(address) for address in addresses]
     listed = from_document({"cluster": "new", "quorum": {"instances": urls}}, "leader setup").quorum
     if any(parse_address(url).on_this_machine for url in urls):
@@ -195,7 +195,7 @@ def install_files(new_files: files.SetupFiles, check: Callable[[Config], None]) 
 
 def server_url(address: str) -> str:
     """Build the URL of a Redis server managed by `leader setup` from its host name or IP address."""
-    if with_port := re.fullmatch(r"(\[.*\]|[^:]*):(\d+)", address):
+    if with_port := re.fullmatch(r"(\[[\da-fA-F:.]*\]|[\w.-]*):(\d+)", address):
         if with_port[2] != str(PORT):
             raise UsageError(
                 f"for an existing Redis server, write its URL: redis://{address}, or rediss://{address} with "

@@ -254,7 +254,7 @@ def test_redis_refuses_a_password_that_was_not_decrypted(debian: GroupInstance) 
     """So the other tests would notice the loss of that option."""
     debian.move("InService")
     debian.run_user_data(changes={" --with-decryption": ""})
-    debian.machine.wait_for_log("leader", "refuses the password of user agent")
+    debian.machine.wait_for_log("leader", "refuses the password")
 
 
 @pytest.mark.parametrize("run", [GroupInstance.run_user_data, GroupInstance.run_redis_user_data])

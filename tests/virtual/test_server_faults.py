@@ -126,6 +126,18 @@ def test_wrong_password_is_reported_without_revealing_it(cluster):
     urls = [*good, bad.replace("redis://", "redis://:hunter2@")]
     machine = cluster.add_machine("web1", replace(cluster.settings, urls=urls))
     problem = server_problem(cluster, 2)
-    assert "refuses the password of user default" in problem
+    assert "refuses the password" in problem
     assert "correct username and password_file" in problem
     assert "hunter2" not in machine.log + machine.run("leader status --json").output
+
+
+def test_password_without_its_colon_appears_in_no_alert(cluster):
+    """It is sent as the user name, which the server refuses."""
+    cluster.servers[2].execute("CONFIG", "SET", "requirepass", "hunter2")
+    cluster.start(names=())
+    *good, bad = cluster.settings.urls
+    urls = [*good, bad.replace("redis://", "redis://hunter2@")]
+    machine = cluster.add_machine("web1", replace(cluster.settings, urls=urls))
+    cluster.wait(minutes=12)
+    (alert,) = cluster.alerts.expect("refuses the password")
+    assert "hunter2" not in repr(alert) + machine.log + machine.run("leader status --json").output

@@ -121,7 +121,7 @@ def test_show_prints_toml_without_passwords(file: Path, monkeypatch: pytest.Monk
     monkeypatch.setenv("LEADER_CONFIG", str(file))
     said = run("show")
     assert "topsecret" not in said
-    assert tomllib.loads(said)["quorum"]["instances"] == ["redis://:***@10.0.0.1:6379/0"]
+    assert tomllib.loads(said)["quorum"]["instances"] == ["redis://***@10.0.0.1:6379/0"]
     assert "# LEADER_QUORUM" in said
 
 

@@ -379,17 +379,12 @@ def test_add_keeps_the_items_of_each_node(file: Path) -> None:
 
 @pytest.mark.usefixtures("file")
 @pytest.mark.parametrize(
-    ("value", "shown"),
-    [
-        ("redis://:SECRET@10.0.0.12", "'redis://***@10.0.0.12'"),
-        ("redis://10.0.0.12?password=a,SECRET", "'redis://…'"),
-        ("10.0.0.12,10.0.0.13", "10.0.0.12,10.0.0.13"),
-    ],
+    "value", ["redis://:SECRET@10.0.0.12", "redis://10.0.0.12?password=a,SECRET", "redis://10.0.0.12/SECRET"]
 )
-def test_forwarded_quorum_command_is_printed_without_passwords(value: str, shown: str) -> None:
+def test_forwarded_quorum_command_is_printed_without_passwords(value: str) -> None:
     """`leader quorum` then refuses each of these addresses."""
     result = CliRunner().invoke(app, ["set", "quorum.instances", value, "--ssh", "web2"])
-    assert result.output == f"Running: leader quorum --set {shown} --ssh web2\n"
+    assert result.output == "Running: leader quorum --set ADDRESSES --ssh web2\n"
     assert isinstance(result.exception, UsageError)
     assert "SECRET" not in str(result.exception)
 

@@ -1,10 +1,12 @@
 """Parsing the URLs of Redis servers."""
 
+from pathlib import Path
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.config.address import hide_password, parse_address
+from leader.config.address import parse_address
 
 
 @pytest.mark.parametrize(
@@ -142,15 +144,19 @@ def test_invalid_url_error_states_violated_rule(url: str, rule: str) -> None:
     assert rule in str(refusal.value)
 
 
-def test_hide_password_also_redacts_malformed_urls() -> None:
-    """Everything before the last @ may be secret."""
-    assert hide_password("redis://user:secret@h:1/0") == "redis://***@h:1/0"
-    assert hide_password("redis://:a/b@c@h") == "redis://***@h"
-    assert hide_password(":secret@h") == "***@h"
-    assert hide_password("redis://:se://cret@h") == "***@h"
-    assert hide_password("redis://h:1") == "redis://h:1"
-    assert hide_password("redis://${HOST}:6379") == "redis://${HOST}:6379"
-    assert hide_password("redis://default:${word}") == "redis://…"
+@pytest.mark.parametrize("path", ["/run/redis@6379/redis.sock", "/run/redis/redis@a.sock"])
+def test_socket_of_a_systemd_template_is_accepted_before_it_exists(path: str) -> None:
+    """Its @ ends no login."""
+    assert parse_address(f"unix://{path}").path == parse_address(f"unix://:word@{path}").path == path
+
+
+def test_socket_directory_that_looks_like_a_login_must_exist(tmp_path: Path) -> None:
+    """Otherwise it is more likely a part of a password."""
+    url = f"unix://{tmp_path}/@/redis.sock"
+    with pytest.raises(ValueError, match="login before the path"):
+        parse_address(url)
+    (tmp_path / "@").mkdir()
+    assert parse_address(url).path == f"{tmp_path}/@/redis.sock"
 
 
 @given(st.text(alphabet="redis:/@[]0123456789.%#?=ux\\ ü", max_size=40))

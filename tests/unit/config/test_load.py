@@ -274,13 +274,13 @@ class TestValidationErrors:
             ({"generation": 0}, "quorum.generation = 0: must be a whole number from 1"),
             ({"instances": []}, "quorum.instances = []: must list the URL of at least one"),
             ({"instances": {}}, "at least one"),
-            ({"instances": "redis://h"}, 'quorum.instances = "redis://h": must be a list'),
-            ({"instances": [3]}, "quorum.instances[0] = 3: must be a non-empty string"),
+            ({"instances": "redis://h"}, "quorum.instances: must be a list"),
+            ({"instances": [3]}, "quorum.instances[0]: must be a non-empty string"),
             (
                 {"instances": ["10.0.0.1"]},
-                'quorum.instances[0] = "10.0.0.1": must begin with one of redis://',
+                "quorum.instances[0]: must begin with one of redis://",
             ),
-            ({"instances": {"a b": THREE[0]}}, f'quorum.instances.a b = "{THREE[0]}": must be 1 to 64'),
+            ({"instances": {"a b": THREE[0]}}, "quorum.instances.a b: must be 1 to 64"),
             ({"instances": [f"redis://10.0.0.{n}" for n in range(16)]}, "must be at most 15 servers"),
             (
                 {"generation": 2, "previous": {"instances": THREE}},
@@ -368,7 +368,7 @@ class TestValidationErrors:
         )
         assert 'environment: LEADER_LEASE = "1": must be a duration' in message
         assert 'environment: LEADER_CLUSTER = "a b": must be 1 to 64' in message
-        assert 'environment: LEADER_QUORUM[0] = "h": must begin with' in message
+        assert "environment: LEADER_QUORUM[0]: must begin with" in message
 
     def test_all_errors_are_reported_together(self) -> None:
         """Each gets one line, so that the file can be fixed in one pass."""
@@ -507,7 +507,7 @@ class TestShow:
         shown = render(config)
         assert tomllib.loads(shown)["quorum"]["instances"] == [
             "redis://10.0.0.1:6379/0",
-            "redis://u:***@10.0.0.2:6379/3",
+            "redis://***@10.0.0.2:6379/3",
             "redis://[fd00::1]:7/0",
         ]
         assert "topsecret" not in shown

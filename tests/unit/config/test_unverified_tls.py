@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.config.address import hide_password, parse_address
+from leader.config.address import parse_address
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
 from tests.support.certificates import self_signed_certificate
@@ -22,7 +22,6 @@ def test_option_is_kept_beside_a_database_and_a_password(end):
     """Messages show it, but not the password."""
     url = f"rediss://:s3cret@a.example{end}"
     assert load_quorum(url).instances[0].url == URL
-    assert hide_password(url) == f"rediss://***@a.example{end}"
 
 
 def test_option_does_not_change_the_fingerprint():
