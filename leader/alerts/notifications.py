@@ -9,7 +9,7 @@ from leader.base import subprocesses
 from leader.base.digests import blake2b_digest
 from leader.base.durations import SECOND_MS
 from leader.base.logs import log
-from leader.base.redaction import redact_command
+from leader.config.redaction import redact_command, redact_urls
 from leader.model.faults import NO_FAULT, FaultText
 
 NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // SECOND_MS
@@ -46,7 +46,7 @@ class AlertCommandRunner:
                 error, write = FaultText(f"timed out after {NOTIFICATION_TIMEOUT_S}s"), log.error
             else:
                 hint = ", so a program is missing" if result.code == NOT_FOUND_EXIT_CODE else ""
-                error, write = FaultText(result.outcome + hint, result.last_line), log.warning
+                error, write = FaultText(result.outcome + hint, redact_urls(result.last_line)), log.warning
         fields = {"jobs": len(message.jobs), "bytes": len(message.text.encode())}
         write("the hook %s %s", redact_command(self._command), error, extra={"fields": fields})
         return error

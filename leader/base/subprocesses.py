@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 
 from leader.base.immutable import immutable
 from leader.base.open_file_limit import with_original_limit
-from leader.base.redaction import redact_urls
 from leader.base.sanitize import printable
 
 KILL_GRACE_S = 1.0
@@ -132,10 +131,10 @@ class _OutputTail:
         asyncio.get_running_loop().add_reader(self._read_end, self._read)
 
     def last_line(self) -> str:
-        """Return the last line of output so far, sanitized and without URLs."""
+        """Return the last line of output so far, sanitized."""
         self._read()
         lines = self._tail.decode(errors="replace").strip().splitlines()
-        return printable(redact_urls(lines[-1]), MAX_LINE_LENGTH) if lines else ""
+        return printable(lines[-1], MAX_LINE_LENGTH) if lines else ""
 
     def _read(self) -> None:
         with contextlib.suppress(BlockingIOError):

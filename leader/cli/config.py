@@ -15,13 +15,13 @@ from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
 from leader.base.plurals import format_count
-from leader.base.redaction import redact_value
 from leader.base.sanitize import printable
 from leader.cli.problems import send_test_alert
 from leader.config.address import parse_address
 from leader.config.keys import VARIABLES
 from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
+from leader.config.redaction import redact_value
 from leader.config.show import example, render
 from leader.doctor import DoctorFinding
 from leader.doctor.configuration import check_health_check, check_values

@@ -81,9 +81,10 @@ def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> i
     Monitoring systems read only standard output and treat exit code 2 as a failure of the monitored service,
     so errors of `health` itself go to standard output with exit code 3.
     """
-    from leader.base.redaction import redact_arguments  # noqa: PLC0415 - only errors need it
+    if any("@" in argument or "=" in argument for argument in arguments):
+        from leader.config.redaction import redact_arguments  # noqa: PLC0415 - rarely needed
 
-    messages = [redact_arguments(message, arguments) for message in messages]
+        messages = [redact_arguments(message, arguments) for message in messages]
     if arguments[:1] == ["health"]:
         with contextlib.suppress(OSError):
             print(f"LEADER UNKNOWN - {printable('; '.join(messages))}", flush=True)

@@ -16,7 +16,6 @@ from dataclasses import replace
 from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS, format_duration
 from leader.base.files import read_limited
 from leader.base.paths import may_exist
-from leader.base.redaction import redact_urls, redact_value
 from leader.config import rules
 from leader.config.keys import VARIABLES
 from leader.config.model import (
@@ -31,6 +30,7 @@ from leader.config.model import (
     WatchdogMode,
 )
 from leader.config.quorum import read_quorum
+from leader.config.redaction import redact_urls, redact_value
 from leader.config.table import ConfigDiagnostics, TomlTableReader
 from leader.config.toml_parser import TomlLimitError, parse_toml
 from leader.errors import ConfigurationError

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from leader.base.durations import HOUR_MS
-from leader.base.redaction import redact_value
 from leader.config import rules
 from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, parse_address
 from leader.config.certificates import TlsFileError, client_context
 from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
+from leader.config.redaction import redact_value
 from leader.config.secrets import read_password, warn_if_exposed
 from leader.config.table import ConfigDiagnostics, TomlTableReader
 

@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 
 from leader.base.durations import format_duration
-from leader.base.redaction import redact_command, redact_value
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.config.keys import SECTIONS, VARIABLES, ConfigKeyDoc, ConfigSectionDoc
 from leader.config.model import (
@@ -23,6 +22,7 @@ from leader.config.model import (
     TlsConfig,
     WatchdogConfig,
 )
+from leader.config.redaction import redact_command, redact_value
 
 _WIDTH = 108
 HEAD = f"""\

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from leader.base.redaction import HIDDEN, may_hold_url, redact_value
 from leader.config.keys import SECTIONS
+from leader.config.redaction import HIDDEN, may_hold_url, redact_value
 
 T = TypeVar("T")
 

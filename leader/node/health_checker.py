@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from leader.base import subprocesses
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from leader.base.event_bus import AgentEventBus
-from leader.base.redaction import redact_command
 from leader.base.scheduling import run_in_thread
 from leader.base.snapshot import FIRST_CHECK_PENDING, HostResourceUsage
 from leader.config.model import HealthCheckConfig
+from leader.config.redaction import redact_command, redact_urls
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.events import LeadershipEndCause
 from leader.node.vitals import (
@@ -142,9 +142,8 @@ class HealthChecker:
         if result.code == 0:
             return []
         outcome = "timed out" if result.code is None else result.outcome
-        return [
-            f"the health check {program} {outcome}" + (f": {result.last_line}" if result.last_line else "")
-        ]
+        output = redact_urls(result.last_line)
+        return [f"the health check {program} {outcome}" + (f": {output}" if output else "")]
 
     async def _read_vitals(self) -> list[str]:
         """Check load, memory, disks and processes on a thread; return a message per failure.

@@ -15,8 +15,8 @@ from collections.abc import Callable, Mapping
 from leader.base import subprocesses
 from leader.base.durations import SECOND_MS
 from leader.base.logs import log
-from leader.base.redaction import redact_command
 from leader.config.model import ElectionConfig
+from leader.config.redaction import redact_command
 from leader.election.rules.coordinator import RunLeadershipHooks
 
 

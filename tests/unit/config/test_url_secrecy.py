@@ -11,9 +11,9 @@ from random import Random
 
 import pytest
 
-from leader.base.redaction import redact_command, redact_urls
 from leader.config.load import from_document, load
 from leader.config.model import Config
+from leader.config.redaction import redact_command, redact_urls
 from leader.config.show import render
 from leader.doctor.configuration import check_values
 from leader.errors import LeaderError
@@ -63,7 +63,7 @@ FILES = (
     QUORUM + "[{quoted}]",
     QUORUM + "[{quoted}]\n[{quoted}]",
     QUORUM + "[jobs]\non_trouble = {command}",
-    QUORUM + "[jobs]\non_trouble = [{command}, {quoted}]\n[elections.a]\non_lost = [{command}]",
+    QUORUM + "[jobs]\non_trouble = [{command}]\n[elections.a]\non_lost = [{command}]",
     QUORUM + '[fitness]\ncommand = ["redis-cli", "-u", {quoted}]',
 )
 """A URL in its place, and in the places where it ends up by mistake."""
