@@ -141,3 +141,21 @@ def test_password_without_its_colon_appears_in_no_alert(cluster):
     cluster.wait(minutes=12)
     (alert,) = cluster.alerts.expect("refuses the password")
     assert "hunter2" not in repr(alert) + machine.log + machine.run("leader status --json").output
+
+
+def test_flush_of_a_majority_is_named_in_the_log_and_in_every_history(cluster):
+    """The servers answered every renewal in time, so a longer lease would not have helped."""
+    cluster.start(names=TWO_NODES)
+    leader = cluster.leader()
+    for server in cluster.servers[:2]:
+        server.execute("FLUSHDB")
+    cluster.wait(seconds=VALIDITY_S)
+    assert not leader.leads()
+    cluster.wait(seconds=20)
+    names = sorted(instance["name"] for instance in leader.get("/v1/status")["instances"][:2])
+    reason = f"Redis servers {', '.join(names)} lost the lease record"
+    assert reason in leader.log
+    assert "in time" not in leader.log
+    for machine in (cluster.leader(), *cluster.followers()):
+        assert end_causes(machine) == ["quorum-lost", ""]
+        assert reason in machine.run("leader history --json").output

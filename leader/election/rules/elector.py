@@ -352,8 +352,23 @@ class Elector:
         if late_ns > self.heartbeat_ns:
             self._lose(tenure, f"this node stalled for {late_ns / 1e9:.1f} s", LeadershipEndCause.FROZEN, now)
         else:
-            self._lose(tenure, "no majority renewed the lease in time", LeadershipEndCause.QUORUM_LOST, now)
+            reason = self._describe_lost_records() or "no majority renewed the lease in time"
+            self._lose(tenure, reason, LeadershipEndCause.QUORUM_LOST, now)
         self._erase_holder(tenure, now)
+
+    def _describe_lost_records(self) -> str:
+        """Name the servers that granted this lease and have lost its record since, or return "" if none has.
+
+        Such a server answers every request in time, so a longer lease would not help. Its new record is still
+        `fresh` at the leader's deadline, because nobody may take it for a whole lease (R1).
+        """
+        granted = self.tenure.grants if self.tenure is not None else {}
+        records = {name: self.election_state.trackers[name].record for name in sorted(granted)}
+        names = [name for name, record in records.items() if record and record.state is LeaseState.FRESH]
+        if not names:
+            return ""
+        servers = f"Redis server {names[0]}" if len(names) == 1 else f"Redis servers {', '.join(names)}"
+        return f"{servers} lost the lease record, as after a flush, a restart or a failover"
 
     def _advance(self, now: Instant) -> None:
         """Perform all state transitions and heartbeats that are due."""
@@ -715,7 +730,9 @@ class Elector:
         if self.leads(now):
             if event.cooldown:
                 self._cooldown_until = now + self.lease_ns
-            self._yield(event.reason, event.cause, now, event.successor)
+            # The watchdog gives up before the deadline, and knows only that the renewals have stopped.
+            lost = self._describe_lost_records() if event.cause is LeadershipEndCause.QUORUM_LOST else ""
+            self._yield(lost or event.reason, event.cause, now, event.successor)
 
     def _on_policy_event(self, event: HandoverPolicyEvent, now: Instant) -> None:
         """Pass an event to the hand-over policy, and hand over if the policy proposes it.

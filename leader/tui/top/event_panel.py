@@ -27,12 +27,11 @@ PLANNED_CAUSES: dict[str, str] = {
     LeadershipEndCause.OBSERVES: "{node} now only observes",
 }
 FAULT_CAUSES: dict[str, str] = {
-    LeadershipEndCause.QUORUM_LOST: "no majority renewed the lease in time",
     LeadershipEndCause.EXPIRED: "its lease expired without a renewal",
     LeadershipEndCause.FROZEN: "its agent or machine froze",
     LeadershipEndCause.CLOCK_JUMPED: "its clock jumped",
 }
-"""For any other cause, such as a failed health check, only the agent's own sentence has the details."""
+"""For any other cause, such as a lost quorum, only the agent's own sentence has the details."""
 
 
 class Event(NamedTuple):

@@ -362,7 +362,7 @@ def test_events_are_sentences_with_their_causes_newest_first() -> None:
     assert words_of(events_of(THREE, HISTORY, (freeze,), lost))[1:-1] == [
         "│ 07:50:10 a, b may have missed a run │",
         "│ 07:50:00 web-1 took over, after up to 1m without a leader │",
-        "│ 07:49:00 web-3 stopped leading: no majority renewed the lease in time │",
+        "│ 07:49:00 web-3 stopped leading: the agent's reason │",
         "│ 07:46:00 this node froze for 4 s │",
         "│ 07:45:00 web-3 took over from web-2: an operator asked for it │",
         "│ 07:42:10 web-2 began to lead │",
