@@ -5,7 +5,7 @@ wall clocks.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations
 from math import ceil
@@ -134,7 +134,7 @@ def check_instances(quorum: QuorumProbeResults, wall_ms: int) -> list[DoctorFind
             *_version(probe),
             *_memory(probe),
             *_persistence(probe, quorum),
-            *_replicas(probe, quorum),
+            *check_replicas(probe.name, probe.info, quorum.voters),
             *_clients(probe),
         ]
         findings += _certificate(probe, wall_ms)
@@ -238,9 +238,9 @@ def _version(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
 
 
 def _memory(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
-    limit, policy = _number(probe, "maxmemory"), probe.info.get("maxmemory_policy", "")
-    capacity = limit or _number(probe, "total_system_memory")
-    used = _number(probe, "used_memory")
+    limit, policy = _number(probe.info, "maxmemory"), probe.info.get("maxmemory_policy", "")
+    capacity = limit or _number(probe.info, "total_system_memory")
+    used = _number(probe.info, "used_memory")
     if capacity and used > NEAR_LIMIT_RATIO * capacity and not probe.problem:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -273,7 +273,7 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
             "with stop-writes-on-bgsave-error, or a failing append-only file, it refuses writes",
             "free space there and look into its log; leases do not need its disk: save '' turns saving off",
         )
-    fork_ms, timeout_ms = _number(probe, "latest_fork_usec") / 1000, _timeout_ms(quorum)
+    fork_ms, timeout_ms = _number(probe.info, "latest_fork_usec") / 1000, _timeout_ms(quorum)
     if fork_ms > timeout_ms:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -285,26 +285,29 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
         )
 
 
-def _replicas(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
-    """Report a server's replicas. The advice never promotes one, since an application may rely on it."""
-    replicas = _number(probe, "connected_slaves")
+def check_replicas(name: str, info: Mapping[str, str], voters: JointQuorum) -> Iterator[DoctorFinding]:
+    """Report the replicas in a server's `info`, for the doctor and for setup.
+
+    The advice never promotes one, since an application may rely on it.
+    """
+    replicas = _number(info, "connected_slaves")
     if not replicas:
         return
     # With replicas, one server is the documented weaker choice. A quorum would lose its promises.
-    if quorum.voters.spare_votes([probe.name]) >= 0:
+    if voters.spare_votes([name]) >= 0:
         yield DoctorFinding(
             FindingSeverity.INFO,
             "instance-replicas",
-            f"Redis server {probe.name} is the only one, and has replicas: {replicas}",
+            f"Redis server {name} is the only one, and has replicas: {replicas}",
             "if the network splits during a failover, a run can start twice; you are told afterwards",
-            "list the name that follows its failovers; if no run may ever start twice, "
-            "list three independent servers",
+            "list a name or a proxy that follows its failovers, not the primary's own address; "
+            "if no run may ever start twice, list three independent servers",
         )
     else:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-replicas",
-            f"Redis server {probe.name} has replicas: {replicas}",
+            f"Redis server {name} has replicas: {replicas}",
             "a failover can leave two primaries, which may vote for different nodes",
             "list a server without replicas in its place, with `leader quorum --set`",
         )
@@ -312,7 +315,7 @@ def _replicas(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[D
 
 def _clients(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
     """Warn if a Redis server is close to its client connection limit."""
-    clients, max_clients = _number(probe, "connected_clients"), _number(probe, "maxclients")
+    clients, max_clients = _number(probe.info, "connected_clients"), _number(probe.info, "maxclients")
     if max_clients and clients > NEAR_LIMIT_RATIO * max_clients:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -362,8 +365,8 @@ def _timeout_ms(quorum: QuorumProbeResults) -> float:
     return quorum.configuration.held_lease_ms / TIMEOUTS_PER_LEASE
 
 
-def _number(probe: RedisProbeResult, name: str) -> int:
-    text = probe.info.get(name, "")
+def _number(info: Mapping[str, str], name: str) -> int:
+    text = info.get(name, "")
     return int(text) if text.isdecimal() else 0
 
 

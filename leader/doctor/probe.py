@@ -60,6 +60,12 @@ class MissingAclPermissions:
         return " ".join([*keys, *channels, *(f"+{command}" for command in self.commands)])
 
 
+async def read_info(connection: RedisConnection) -> dict[str, str]:
+    """Return the fields of a server's INFO, as printable text."""
+    lines = [printable(line, _MAX_LINE_CHARS) for line in str(await connection.execute("INFO")).splitlines()]
+    return dict(line.split(":", 1) for line in lines if ":" in line)
+
+
 async def find_missing_permissions(
     connection: RedisConnection, keyspace: ClusterRedisKeyspace, elections: list[str]
 ) -> MissingAclPermissions:
@@ -262,10 +268,7 @@ class RedisProbe:
             self._result.certificate_expiry_ms = int(
                 ssl.cert_time_to_seconds(connection.certificate_expiry) * 1000
             )
-        lines = [
-            printable(line, _MAX_LINE_CHARS) for line in str(await connection.execute("INFO")).splitlines()
-        ]
-        info = dict(line.split(":", 1) for line in lines if ":" in line)
+        info = await read_info(connection)
         others = await other_clusters(connection, self._keyspace.cluster) or ()
         self._result.info, self._result.other_clusters = info, others
 

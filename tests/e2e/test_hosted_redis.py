@@ -144,3 +144,38 @@ def test_setup_with_the_new_url_of_a_moved_server_succeeds_after_its_remedy(mach
     setup, remedy = f"leader setup {URL} < /dev/null", "DEL leader:prod:configuration"
     assert_refused(new, setup, remedy)
     assert new.run(f"redis-cli -u {URL} {remedy} && {setup}").code == 0
+
+
+def test_setup_gives_the_doctors_advice_for_a_primary_with_replicas(machines):
+    """After a failover, the primary's own address would lead to a replica."""
+    node = machines[0]
+    start_server(node, 6381, "--replicaof 127.0.0.1 6380 --dir /run")
+    until(lambda: "connected_slaves:1" in node.run("redis-cli -p 6380 info").said, "the replica connects")
+    said, code = node.run(f"leader setup redis://{ADDRESS}:6380 < /dev/null")
+    (finding,) = (each for each in findings(node) if each["code"] == "instance-replicas")
+    assert (finding["what"] in said, finding["remedy"] in said, code) == (True, True, 0), said
+
+
+def test_setup_advises_only_a_new_cluster_to_leave_a_shared_database(machines):
+    """The advised steps work. A second node must not be sent away from the first one's keys."""
+    first, second = machines
+    url = f"redis://{ADDRESS}:6380"
+    assert "Note:" not in first.run(f"leader setup {url} < /dev/null; rm {CONFIG_FILE}").said
+    first.run("redis-cli -p 6380 set cache 1; redis-cli -p 6380 -n 1 set queue 1")
+    said, code = first.run(f"leader setup {url} < /dev/null")
+    assert ("A database of its own, such as /2" in said, code) == (True, 0), said
+    first.run("leader agent > /run/agent.log 2>&1 &")
+    assert first.run("leader wait --timeout 60s").code == 0
+
+    first.run(f"kill $!; wait $!; sed -i 's|6380/0|6380/2|' {CONFIG_FILE}")
+    assert first.run("leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s").code == 0
+    said, code = second.run(f"leader setup {url}/2 < /dev/null")
+    assert ("Note:" in said, code) == (False, 0), said
+
+
+def test_setup_does_not_quote_a_password_without_its_colon(machines):
+    """It is sent as the user name."""
+    node = machines[0]
+    url = start_server(node, 6381, "--requirepass sesame").replace("://", "://sesame@")
+    said, code = node.run(f"leader setup {url} < /dev/null")
+    assert ("type the password at the prompt" in said, "sesame" in said, code) == (True, False, 1), said

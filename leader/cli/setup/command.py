@@ -17,6 +17,7 @@ from leader.cli.setup.report import (
     print_first_steps,
     print_listen_advice,
     print_next_steps,
+    print_server_advice,
     print_supervisor_steps,
     report_servers,
 )
@@ -96,6 +97,7 @@ def setup(  # noqa: PLR0913 - one parameter for each option
         previous = load_local_config()
     if addresses:
         create_cluster(addresses, cluster, read_password, has_had_leader)
+        print_server_advice(load_local_config())
     elif join:
         print_listen_advice(join_cluster(read_token(), observer=observer, rotate=rotate))
     elif rotate:

@@ -4,6 +4,7 @@ import shlex
 
 from leader.base.paths import has_systemd
 from leader.base.plurals import format_server_share
+from leader.cli.setup.server_advice import advise_on_servers
 from leader.config.model import Config
 from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
 from leader.cron.host import local_host
@@ -50,6 +51,13 @@ def report_servers(config: Config, *, has_new_secrets: bool) -> None:
         print(f"One does not vote: {problem}")
     if pending:
         print(f"Not yet: {', '.join(name.removesuffix('/0') for name in pending)}.")
+
+
+def print_server_advice(config: Config) -> None:
+    """Print the risks of externally managed Redis servers."""
+    if not runs_servers(config):
+        for advice in advise_on_servers(config):
+            print(f"Note: {advice}")
 
 
 def print_listen_advice(address: str) -> None:
