@@ -48,7 +48,7 @@ _TLS_FILE_ADVICE = (
 )
 SETUP_ADVICE = {
     RedisProblemKind.WRONG_PASSWORD: (
-        "repeat this command, and type the password at the prompt or pipe it in; "
+        "repeat this command with the right password at the prompt; "
         "only an ACL user goes into each URL, as in redis://USER@HOST"
     ),
     RedisProblemKind.NOT_AUTHENTICATED: "repeat this command, and type it at the prompt or pipe it in",

@@ -178,4 +178,4 @@ def test_setup_does_not_quote_a_password_without_its_colon(machines):
     node = machines[0]
     url = start_server(node, 6381, "--requirepass sesame").replace("://", "://sesame@")
     said, code = node.run(f"leader setup {url} < /dev/null")
-    assert ("type the password at the prompt" in said, "sesame" in said, code) == (True, False, 1), said
+    assert ("password at the prompt" in said, "sesame" in said, code) == (True, False, 1), said
