@@ -22,6 +22,7 @@ import errno
 from _collections_abc import Iterable
 
 RESOURCE_ERRNOS = (errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
+UNWRITABLE_DISK_ERRNOS = (errno.EDQUOT, errno.ENOSPC, errno.EROFS)
 
 
 class LeaderError(Exception):
@@ -41,12 +42,16 @@ class UnknownElection(UsageError):
 
 
 class ConfigurationError(LeaderError):
-    """The configuration is invalid; `problems` has one message per error."""
+    """The configuration is invalid; `problems` has one message per error.
+
+    `is_temporary` means that all of them can pass without an edit, as when a password file arrives late.
+    """
 
     exit_code = 78
 
-    def __init__(self, problems: str | Iterable[str]) -> None:
+    def __init__(self, problems: str | Iterable[str], *, is_temporary: bool = False) -> None:
         self.problems = (problems,) if isinstance(problems, str) else tuple(problems)
+        self.is_temporary = is_temporary
         super().__init__("\n".join(self.problems))
 
 
@@ -115,6 +120,11 @@ def describe_resource_error(error: OSError) -> str:
         f"no process or open file is left here ({error.strerror}): raise `ulimit -u` or `ulimit -n`, or try "
         "again later"
     )
+
+
+def is_disk_unwritable(error: BaseException | None) -> bool:
+    """Return whether the error says that a file system is full or read-only."""
+    return isinstance(error, OSError) and error.errno in UNWRITABLE_DISK_ERRNOS
 
 
 class suppress:  # noqa: N801 - the standard library's name

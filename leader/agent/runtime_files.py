@@ -15,7 +15,13 @@ from leader.base.logs import log
 from leader.config.model import ApiConfig
 from leader.cron.container.replica import is_replica_agent
 from leader.election.store import make_directory
-from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
+from leader.server.binding import (
+    TcpListener,
+    bind_socket,
+    make_socket_directory,
+    remove_placeholder_directory,
+    set_permissions,
+)
 from leader.server.peers import has_peer_credentials, is_private_socket
 
 WORLD_WRITABLE = 0o002
@@ -99,6 +105,8 @@ class AgentPaths:
         make_directory(self.directories.runtime, RUNTIME_MODE)
         make_directory(self.directories.state, STATE_MODE)
         make_socket_directory(self.socket)
+        if self.socket not in (self.directories.runtime, self.directories.state):
+            remove_placeholder_directory(self.socket)
 
 
 @dataclass(slots=True)

@@ -34,7 +34,7 @@ from leader.cron.container.replica import AGENT_SIGNALS, AGENT_STOP_SIGNAL, is_r
 from leader.election.configuration import compatibility_key
 from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id
-from leader.errors import ConfigurationError, LeaderError, Refused
+from leader.errors import ConfigurationError, LeaderError, Refused, is_disk_unwritable
 from leader.node.config_watcher import watch_configuration
 from leader.node.reload_check import check_reload
 from leader.redis_client.client import RedisServerClient
@@ -94,7 +94,7 @@ class AgentProcessRunner:
         try:
             resources = self._acquire_resources()
         except Refused as error:
-            raise ConfigurationError(str(error)) from error
+            raise ConfigurationError(str(error), is_temporary=is_disk_unwritable(error.__cause__)) from error
         try:
             raise_limit()
             asyncio.run(self._serve(resources))
@@ -131,7 +131,7 @@ class AgentProcessRunner:
                 "of them with LEADER_RUNTIME_DIR or LEADER_STATE_DIR"
             )
         locks = tuple(FileLock(path) for path in self._paths.locked)
-        tcp_listener = TcpListener.open(api.listen)
+        tcp_listener = TcpListener.open(api.listen, allows_absent_address=True)
         return SocketsAndLocks(
             bind_socket(self._paths.socket, runtime_files.socket_mode(api), gid), tcp_listener, locks, gid=gid
         )

@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from functools import cached_property
 from pathlib import Path
 
-from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
+from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused, is_disk_unwritable
 
 MODE = 0o666
 """The default file mode, before the umask."""
@@ -139,9 +139,14 @@ class FileLock:
         try:
             self.descriptor = open_regular_file(self.path, os.O_RDWR | os.O_CREAT, LOCK_MODE)
         except OSError as error:
+            remedy = (
+                "free up space or make it writable"
+                if is_disk_unwritable(error)
+                else "run the agent as the user that owns the directory"
+            )
             raise Refused(
                 f"the lock {self.path} cannot be opened: {error.strerror}; "
-                "run the agent as the user that owns the directory, or name another directory"
+                f"{remedy}, or name another directory"
             ) from error
         try:
             fcntl.flock(self.descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

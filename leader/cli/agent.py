@@ -5,6 +5,7 @@ An agent runs for months, so it parses its own options to keep typer out of its 
 
 import os
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from leader.agent.runtime_files import AgentDirectories, AgentPaths
@@ -20,12 +21,14 @@ from leader.base.paths import (
     user_runtime_directory,
 )
 from leader.config.load import from_document, load
-from leader.errors import AgentAlreadyRunningError, UsageError
+from leader.errors import AgentAlreadyRunningError, ConfigurationError, UsageError
 from leader.jobs.options import parse_arguments
 from leader.redis_client.factory import make_instances
 
 DEV_LEASE = "2s"
 FIRST_NODE = "a"
+TEMPORARY_FAILURE = 75
+"""systemd restarts the agent after this exit code, but never after that of an invalid configuration."""
 
 
 def main(arguments: list[str]) -> int | None:
@@ -56,13 +59,16 @@ def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> 
         if config:
             raise UsageError("--dev needs no configuration: leave out --config, or leave out --dev")
         return run_dev(node, socket)
-    loaded = load(config or None, node=node or None)
-    for note in (*loaded.warnings, *loaded.notes):
-        log.warning("%s", note)
-    service = AgentProcessRunner(
-        loaded, runtime_paths(socket), make_instances, lambda: load(config or None, node=node or None)
-    )
-    return service.run()
+    load_config = partial(load, config or None, node=node or None)
+    try:
+        loaded = load_config()
+        for note in (*loaded.warnings, *loaded.notes):
+            log.warning("%s", note)
+        return AgentProcessRunner(loaded, runtime_paths(socket), make_instances, load_config).run()
+    except ConfigurationError as error:
+        if error.is_temporary:
+            error.exit_code = TEMPORARY_FAILURE
+        raise
 
 
 def runtime_paths(socket: str) -> AgentPaths:

@@ -22,11 +22,12 @@ _DER = b"\x30"
 class TlsFileError(Exception):
     """A TLS file is invalid. `key` is its setting under [quorum.tls], and `rule` describes the fault."""
 
-    def __init__(self, key: str, path: str, rule: str) -> None:
+    def __init__(self, key: str, path: str, rule: str, *, is_empty: bool = False) -> None:
         super().__init__(f"{path} {rule}")
         self.key = key
         self.path = path
         self.rule = rule
+        self.is_empty = is_empty
 
 
 def client_context(
@@ -123,7 +124,7 @@ def _check_kind(key: str, path: str, wanted: re.Pattern[bytes]) -> None:
         found = f": if it is DER, `openssl {command} -inform der -in {path}` turns it into PEM"
     else:
         found = ""
-    raise TlsFileError(key, path, f"holds no {expected} in PEM{found}")
+    raise TlsFileError(key, path, f"holds no {expected} in PEM{found}", is_empty=not content.strip())
 
 
 def _unreadable(error: OSError) -> str:

@@ -191,7 +191,9 @@ def from_document(
     jobs = _jobs(table.table("jobs"), diagnostics)
     table.reject_unknown_keys()
     if diagnostics.problems:
-        raise ConfigurationError(diagnostics.problems)
+        raise ConfigurationError(
+            diagnostics.problems, is_temporary=diagnostics.absent_files == len(diagnostics.problems)
+        )
     return Config(
         cluster=cluster,
         node=node_config,

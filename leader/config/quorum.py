@@ -5,16 +5,18 @@ This includes checks across keys: no duplicate servers, loopback for all or none
 
 import os
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
 from leader.base.durations import HOUR_MS
+from leader.base.paths import may_exist
 from leader.config import rules
 from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, hide_password, parse_address
 from leader.config.certificates import TlsFileError, client_context
 from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
 from leader.config.secrets import read_password, warn_if_exposed
-from leader.config.table import ConfigDiagnostics, TomlTableReader, redact
+from leader.config.table import ConfigDiagnostics, MissingFileError, TomlTableReader, redact
 
 DEFAULT_LEASE_MS = 10_000
 MIN_LEASE_MS = 1_000
@@ -258,7 +260,8 @@ def _tls(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> TlsConfig:
             "quorum.tls.pinned_file", tls.pinned_file, "must have no ca_file beside it"
         )
     table.reject_unknown_keys()
-    return tls
+    # Without its unreadable key file, the certificate would get a second error, for holding no key.
+    return replace(tls, cert_file="") if "key_file" in table and not tls.key_file else tls
 
 
 def _check_tls(tls: TlsConfig, diagnostics: ConfigDiagnostics) -> None:
@@ -269,7 +272,9 @@ def _check_tls(tls: TlsConfig, diagnostics: ConfigDiagnostics) -> None:
     try:
         client_context(tls.ca_file, tls.cert_file, tls.key_file if tls.cert_file else "", tls.pinned_file)
     except TlsFileError as error:
-        diagnostics.add_value_error(f"quorum.tls.{error.key}", error.path, error.rule)
+        diagnostics.add_value_error(
+            f"quorum.tls.{error.key}", error.path, error.rule, is_absent_file=error.is_empty
+        )
 
 
 def _check_unverified_servers(quorum: QuorumConfig, diagnostics: ConfigDiagnostics) -> None:
@@ -284,6 +289,8 @@ def _check_unverified_servers(quorum: QuorumConfig, diagnostics: ConfigDiagnosti
 
 def _readable_file(value: object) -> str:
     path = rules.absolute_path(value)
+    if not may_exist(path):
+        raise MissingFileError("must be a file, and does not exist")
     if not os.access(path, os.R_OK, effective_ids=True) or not Path(path).is_file():
         raise ValueError(f"must be a file that {rules.describe_current_user()} can read")
     return path

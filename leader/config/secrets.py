@@ -97,13 +97,14 @@ def _password(path: str, key: str, diagnostics: ConfigDiagnostics) -> str:
         password = read_password_file(path)
         warn_if_exposed(path, key, diagnostics)
     except OSError as error:
-        diagnostics.add_value_error(key, path, f"{rules.unreadable_file_rule(error)} ({error.strerror})")
+        rule = f"{rules.unreadable_file_rule(error)} ({error.strerror})"
+        diagnostics.add_value_error(key, path, rule, is_absent_file=isinstance(error, FileNotFoundError))
         return ""
     except UnicodeDecodeError:
         diagnostics.add_value_error(key, path, "must be a text file in UTF-8")
         return ""
     if not password:
-        diagnostics.add_value_error(key, path, "must hold a password, and is empty")
+        diagnostics.add_value_error(key, path, "must hold a password, and is empty", is_absent_file=True)
     for mistake in _likely_mistakes(password):
         diagnostics.note(key, f"{path} {mistake}, and the whole text is taken for the password")
     return password

@@ -22,6 +22,10 @@ _SECRETS = ("password", "pass", "pwd", "secret", "auth", "token", "credential")
 _FLAGS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 
 
+class MissingFileError(ValueError):
+    """A setting names a file that does not exist."""
+
+
 @dataclass(slots=True)
 class ConfigDiagnostics:
     """The errors, warnings and notes collected while loading a configuration.
@@ -35,13 +39,16 @@ class ConfigDiagnostics:
     warnings: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     origins: dict[str, str] = field(default_factory=dict)
+    absent_files: int = 0
+    """How many of the problems are a missing or empty file, which another service may still provide."""
 
     def add_error(self, key: str, rule: str) -> None:
         """Record an error about a key or an environment variable."""
         self.problems.append(_escape_invisible(f"{self._source_of(key)}: {key}: {rule}"))
 
-    def add_value_error(self, key: str, value: object, rule: str) -> None:
+    def add_value_error(self, key: str, value: object, rule: str, *, is_absent_file: bool = False) -> None:
         """Record an error that quotes the invalid value."""
+        self.absent_files += is_absent_file
         self.problems.append(
             _escape_invisible(f"{self._source_of(key)}: {key} = {format_value(value)}: {rule}")
         )
@@ -180,5 +187,7 @@ class TomlTableReader:
         try:
             return rule(value)
         except ValueError as error:
-            diagnostics.add_value_error(variable or key, value, str(error))
+            diagnostics.add_value_error(
+                variable or key, value, str(error), is_absent_file=isinstance(error, MissingFileError)
+            )
             return default

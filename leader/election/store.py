@@ -26,7 +26,7 @@ from leader.base.threads import start_with_signals_blocked
 from leader.election.rules import resume
 from leader.election.rules.calls import MAX_TERM, LeaseHolder
 from leader.election.slot_file import DoubleBufferedFile
-from leader.errors import ConfigurationError, TermPersistenceError
+from leader.errors import ConfigurationError, TermPersistenceError, is_disk_unwritable
 
 TERMS_FILE = "terms.json"
 HOLDERS_FILE = "holders.json"
@@ -46,7 +46,7 @@ def make_directory(path: Path, mode: int) -> None:
         message = (
             f"the directory {path} cannot be created ({error.strerror}): create it, or choose another one"
         )
-        raise ConfigurationError(message) from error
+        raise ConfigurationError(message, is_temporary=is_disk_unwritable(error)) from error
     check_directory_owner(path)
 
 
@@ -139,7 +139,8 @@ class ResumableLeaseStore:
         except OSError as error:
             raise ConfigurationError(
                 f"{self._path} cannot be read ({error.strerror}): it lists this node's leaderships; "
-                "run the agent as the user that owns it, or remove it"
+                "run the agent as the user that owns it, or remove it",
+                is_temporary=is_disk_unwritable(error),
             ) from error
 
     def _load(self) -> dict[str, tuple[LeaseHolder, ...]]:

@@ -5,6 +5,7 @@ otherwise two agents starting together would both find it unused.
 """
 
 import contextlib
+import errno
 import os
 import socket
 import stat
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from leader.base.immutable import immutable
+from leader.base.logs import log
 from leader.base.paths import MAX_SOCKET_PATH_BYTES
 from leader.base.threads import start_with_signals_blocked
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
@@ -37,6 +39,22 @@ def make_socket_directory(path: Path) -> None:
         make_directory(path.parent)
     except OSError as error:
         raise listen_error(path, error) from error
+
+
+def remove_placeholder_directory(path: Path) -> None:
+    """Remove an empty directory at the socket's path. Call this before locking that path.
+
+    Docker creates one if a container mounts the socket file before the agent has started, as at boot.
+    """
+    try:
+        path.rmdir()
+    except OSError:
+        return  # `bind_socket` reports whatever else is in the way
+    log.warning(
+        "removed an empty directory at %s: if a container mounts this socket, mount %s instead",
+        path,
+        path.parent,
+    )
 
 
 def bind_socket(
@@ -177,6 +195,8 @@ ALL_ADDRESSES = "::"
 KEEPALIVE_TIMEOUT_S = 30
 """Idle time before TCP keepalive probes start, and the timeout for unacknowledged probes or data."""
 PROBE_S = 10
+IP_FREEBIND = 15
+"""Allows binding to an address that the machine lacks, also for IPv6. Source: ip(7) and linux/in.h."""
 
 AddressInfo = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
 
@@ -192,15 +212,23 @@ class TcpListener:
     listening: socket.socket | None = None
 
     @classmethod
-    def open(cls, address: str, timeout_s: float | None = None) -> Self:
+    def open(
+        cls, address: str, timeout_s: float | None = None, *, allows_absent_address: bool = False
+    ) -> Self:
         """Create a listener on the TCP `address`, or one without a socket if the address is empty.
 
         `timeout_s` limits the DNS lookup. With None, the system's own timeout applies.
 
+        `allows_absent_address` is for the agent's start. At boot, DHCP or a VPN may add the address some
+        seconds later, and the node must be able to lead meanwhile. At a reload, an absent address is more
+        likely a typo, and must not replace one that works.
+
         Raises:
             ConfigurationError: binding failed, for example because the port is in use.
         """
-        return cls(address, bind_tcp(address, timeout_s)) if address else cls()
+        if not address:
+            return cls()
+        return cls(address, bind_tcp(address, timeout_s, allows_absent_address=allows_absent_address))
 
     def rebind(self, address: str, timeout_s: float) -> "TcpListener":
         """Return a listener on `address`, reusing this listener if the address has not changed.
@@ -244,10 +272,17 @@ class TcpListener:
         return cls(address, socket.socket(fileno=int(descriptor)))
 
 
-def bind_tcp(address: str, timeout_s: float | None = None, *, shares_port: bool = False) -> socket.socket:
+def bind_tcp(
+    address: str,
+    timeout_s: float | None = None,
+    *,
+    shares_port: bool = False,
+    allows_absent_address: bool = False,
+) -> socket.socket:
     """Listen on `host:port`, where the host may be a name or an IPv6 address in brackets.
 
     `shares_port` sets SO_REUSEPORT, to share the port with another socket of this user; see socket(7).
+    With `allows_absent_address`, the port opens whenever the machine gets the address.
 
     Raises:
         ConfigurationError: the operating system reported an error.
@@ -263,16 +298,36 @@ def bind_tcp(address: str, timeout_s: float | None = None, *, shares_port: bool 
             if family is socket.AF_INET6:
                 listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(host != ALL_ADDRESSES))
             enable_keepalive(listening)
-            listening.bind(socket_address)
+            try:
+                listening.bind(socket_address)
+            except OSError as error:
+                if not (allows_absent_address and error.errno == errno.EADDRNOTAVAIL):
+                    raise
+                _bind_absent_address(listening, socket_address, error)
             listening.listen(BACKLOG)
             undo.pop_all()
     except OSError as error:
         raise ConfigurationError(
             f"the agent cannot listen at {address} ({error.strerror or error}): "
             "set [api] listen to an address of this machine whose port is free, "
-            "with LEADER_LISTEN or `leader config set api.listen HOST:PORT`"
+            "with LEADER_LISTEN or `leader config set api.listen HOST:PORT`",
+            is_temporary=isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL,
         ) from error
     return listening
+
+
+def _bind_absent_address(listening: socket.socket, address: tuple[Any, ...], refusal: OSError) -> None:
+    """Bind to an address that this machine does not have yet, and warn. `refusal` is the first error."""
+    try:
+        listening.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+    except OSError:
+        raise refusal from None  # a sandbox such as gVisor may lack the option
+    listening.bind(address)
+    log.warning(
+        "this machine does not have the address %s yet, so port %s stays closed until it does; "
+        "if that is a typo, correct [api] listen",
+        *address[:2],
+    )
 
 
 def resolve_address(host: str, port: int, timeout_s: float | None) -> AddressInfo:

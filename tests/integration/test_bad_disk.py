@@ -12,7 +12,7 @@ from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
 pytestmark = pytest.mark.xdist_group("bad-disk")
-BAD_CONFIGURATION, UNKNOWN = 78, 3
+BAD_CONFIGURATION, TEMPORARY_FAILURE = 78, 75
 
 
 ON_A_BAD_DISK = """
@@ -97,14 +97,14 @@ def test_corrupt_terms_file_exits_78_and_is_not_overwritten(shared_tcp: LocalRed
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_read_only_state_directory_fails_with_one_error_line(shared_tcp: LocalRedisServers) -> None:
+def test_read_only_state_directory_exits_75_with_one_error_line(shared_tcp: LocalRedisServers) -> None:
     """The agent cannot lock the directory, so it does not start."""
     with standalone_node(Settings(shared_tcp.urls)) as node:
         node.state.mkdir()
         script = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" && shift && exec "$@"'
         node.command_prefix = ("unshare", "-m", "sh", "-c", script, "sh", str(node.state))
         ended = node.run_agent()
-    assert ended.code not in {0, UNKNOWN}
+    assert ended.code == TEMPORARY_FAILURE
     sentence = only_error_line(ended)
     assert "Read-only file system" in sentence
     assert str(node.state) in sentence

@@ -115,14 +115,11 @@ def test_tcp_listener_stays_open_during_a_reload(probed: Cluster, ports: dict[st
     assert fetch(ports[leader.name], "/livez").status == 200
 
 
-@pytest.mark.parametrize("what", ["taken", "elsewhere"])
-def test_unavailable_listen_address_exits_78(shared_tcp: LocalRedisServers, what: str) -> None:
-    """The port is in use, or the address is not local. The error names it."""
+def test_taken_port_exits_78(shared_tcp: LocalRedisServers) -> None:
+    """The error names the address."""
     with ExitStack() as stack:
-        address = "192.0.2.1:80"
-        if what == "taken":
-            other = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-            address = f"127.0.0.1:{other.getsockname()[1]}"
+        other = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        address = f"127.0.0.1:{other.getsockname()[1]}"
         node = stack.enter_context(standalone_node(listening(Settings(shared_tcp.urls, LEASE), address)))
         ended = node.run_agent()
         assert ended.code == BAD_CONFIGURATION

@@ -109,3 +109,20 @@ def test_key_not_matching_certificate_is_rejected(valid_files: Files) -> None:
 def test_tls_files_are_not_validated_without_tls_instances(valid_files: Files) -> None:
     """They have no effect, and a note says so."""
     assert problems({"ca_file": valid_files["key_file"]}, "redis://10.0.0.1") == ""
+
+
+@pytest.mark.parametrize("key", ["ca_file", "cert_file", "key_file"])
+@pytest.mark.parametrize(("content", "is_temporary"), [(None, True), ("\n", True), ("nonsense", False)])
+def test_only_a_missing_or_empty_tls_file_is_temporary(valid_files, tmp_path, key, content, is_temporary):
+    """Beside an invalid setting it is not, since no wait would let the agent start."""
+    if content is not None:
+        (tmp_path / "late.pem").write_text(content)
+    tls = {name: str(path) for name, path in (valid_files | {key: tmp_path / "late.pem"}).items()}
+    for cluster, expected in (("valid", is_temporary), ("not valid", False)):
+        with pytest.raises(ConfigurationError) as refusal:
+            from_document(
+                {"cluster": cluster, "quorum": {"instances": ["rediss://10.0.0.1"], "tls": tls}},
+                "file",
+                node="a",
+            )
+        assert (refusal.value.is_temporary, refusal.value.exit_code) == (expected, 78)

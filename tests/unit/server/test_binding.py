@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
-from leader.server.binding import bind_socket, remove_socket
+from leader.server.binding import bind_socket, remove_placeholder_directory, remove_socket
 
 
 @pytest.fixture(params=[0o000, 0o022, 0o077, 0o777])
@@ -113,4 +113,17 @@ def test_remove_socket_deletes_file_and_is_idempotent(path: Path) -> None:
     bind_socket(path).close()
     remove_socket(path)
     remove_socket(path)
+    assert not path.exists()
+
+
+def test_only_an_empty_directory_at_socket_path_is_removed(path: Path) -> None:
+    """A directory with content, and a link to an empty one, are left for `bind_socket` to report."""
+    (path / "content").mkdir(parents=True)
+    link = path.with_name("link")
+    link.symlink_to(path / "content")
+    for kept in (link, path):
+        remove_placeholder_directory(kept)
+        assert kept.is_dir()
+    (path / "content").rmdir()
+    remove_placeholder_directory(path)
     assert not path.exists()
