@@ -1,7 +1,7 @@
 """The agent's log: one text or JSON line per event on standard error.
 
-Lines have a timestamp unless the journal adds one. Untrusted text is sanitized, and repeated lines are
-rate-limited so that no client can fill a disk.
+Text lines begin with the time or, for the journal, with their priority. Untrusted text is sanitized, and
+repeated lines are rate-limited so that no client can fill a disk.
 """
 
 import json
@@ -22,6 +22,14 @@ RATE_LIMIT_INTERVAL_NS = 10_000_000_000
 
 MAX_BUCKETS = 256
 
+JOURNAL_PREFIXES = {
+    logging.CRITICAL: "<2>",
+    logging.ERROR: "<3>",
+    logging.WARNING: "<4>",
+    logging.INFO: "<6>",
+}
+"""The journal removes such a prefix, and takes it as the line's priority. Source: sd-daemon(3)."""
+
 log = logging.getLogger("leader")
 
 
@@ -37,6 +45,17 @@ class TextLogFormatter(logging.Formatter):
         fields = "".join(f" {key}={_quote(value)}" for key, value in fields_of(record).items())
         stamp = f"{clock.utc_iso(int(record.created * 1000))} " if self._with_time else ""
         return printable(f"{stamp}{record.levelname.lower():<7} {record.getMessage()}{fields}")
+
+
+class JournalLogFormatter(TextLogFormatter):
+    """Format log records as text with a priority, and without the time, which the journal adds."""
+
+    def __init__(self) -> None:
+        super().__init__(with_time=False)
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Format the record as one line, with its priority as a prefix."""
+        return JOURNAL_PREFIXES.get(record.levelno, "") + super().format(record)
 
 
 class JsonLogFormatter(logging.Formatter):
@@ -139,16 +158,31 @@ class NonBlockingLogHandler(logging.StreamHandler[TextIO]):
         super().close()
 
 
+def is_stderr_journal() -> bool:
+    """Return whether standard error is connected to systemd's journal.
+
+    The variable alone does not tell: cron's jobs and a desktop's shells inherit it, with another stream.
+    """
+    try:
+        status = os.fstat(2)
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
+def error_prefix() -> str:
+    """Return the prefix for an error that is printed directly to standard error."""
+    return JOURNAL_PREFIXES[logging.ERROR] if is_stderr_journal() else ""
+
+
 def set_up(style: str) -> None:
     """Configure logging to standard error; `style` is `text` or `json`.
 
     `sys.stderr` is redirected through the same queue, so that other output cannot block either.
     """
     stream = sys.stderr
-    under_journal = "JOURNAL_STREAM" in os.environ and not stream.isatty()
-    handler = NonBlockingLogHandler(
-        stream, JsonLogFormatter() if style == "json" else TextLogFormatter(with_time=not under_journal)
-    )
+    text_formatter = JournalLogFormatter() if is_stderr_journal() else TextLogFormatter(with_time=True)
+    handler = NonBlockingLogHandler(stream, JsonLogFormatter() if style == "json" else text_formatter)
     sys.stderr = handler.stream
     rate_limiter = LogRateLimiter()
     handler.addFilter(rate_limiter)

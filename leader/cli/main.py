@@ -85,9 +85,11 @@ def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> i
         with contextlib.suppress(OSError):
             print(f"LEADER UNKNOWN - {printable('; '.join(messages))}", flush=True)
         return UNKNOWN
+    from leader.base.logs import error_prefix  # noqa: PLC0415 - `logging` is slow to import
+
     with contextlib.suppress(OSError):
         for message in messages:
-            print(f"leader: {printable(message)}", file=sys.stderr)
+            print(f"{error_prefix()}leader: {printable(message)}", file=sys.stderr)
     return code
 
 

@@ -2,6 +2,10 @@
 
 import json
 import logging
+import os
+import re
+import subprocess
+import sys
 
 import pytest
 
@@ -102,3 +106,15 @@ def test_traceback_is_logged_on_the_same_line(formatter: logging.Formatter) -> N
     (line,) = formatter.format(log_record).splitlines()
     assert "ValueError: invalid literal" in line
     assert "test_logs.py" in line
+
+
+@pytest.mark.parametrize("is_journal", [True, False], ids=["the journal", "an inherited variable"])
+def test_warning_has_a_priority_only_if_stderr_is_the_journal(tmp_path, is_journal):
+    """A job of cron inherits the variable with another stream. Its lines need the time instead."""
+    code = "from leader.base import logs; logs.set_up('text'); logs.log.warning('low')"
+    with (tmp_path / "log").open("w") as stream:
+        status = os.fstat(stream.fileno()) if is_journal else tmp_path.stat()
+        variables = {"JOURNAL_STREAM": f"{status.st_dev}:{status.st_ino}"}
+        subprocess.run([sys.executable, "-c", code], env=variables, stderr=stream, check=True)
+    prefix = "<4>" if is_journal else r"\d{4}-\S+Z "
+    assert re.fullmatch(f"{prefix}warning low\n", (tmp_path / "log").read_text())
