@@ -281,7 +281,7 @@ class CronHandoverPolicy:
         alive = (c for c in self._candidates if c.priority > 0 and now - c.seen_at < self._lease_ns)
         successor = self._successor(self._candidates, led_since, now)
         would_stop_jobs = self._successor(self._calling_all_jobs(), led_since, now) is None
-        is_rate_limited = observed.state not in (CronReadiness.NO_LINES, CronReadiness.NO_DAEMON)
+        is_rate_limited = observed.state is CronReadiness.SILENT or not observed.state.is_fault
         conditions = {
             CronHandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
             CronHandoverBlockReason.HOOKS: observed.has_hooks,

@@ -10,6 +10,7 @@ from leader.model.cron_readiness import CronReadiness, cron_faults
 REMEDIES = {
     CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",
     CronReadiness.NO_DAEMON: "start cron on {node}",
+    CronReadiness.NO_COMMAND: "install leader again on {node}, and restart its agent",
     CronReadiness.SILENT: "on {node}, read cron's log, check for an expired account, and restart cron",
 }
 

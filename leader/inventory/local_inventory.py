@@ -18,6 +18,7 @@ from leader.cron.container.scheduler_file import find_scheduler_crontab
 from leader.cron.daemon import CronDaemonMonitor
 from leader.election.store import boot_id
 from leader.errors import ConfigurationError
+from leader.inventory.command_monitor import CommandMonitor, installed_command_files
 from leader.inventory.cron_table_file import open_cron_table_file
 from leader.inventory.crontab_watcher import CrontabChangeDetector
 from leader.inventory.reload_tracker import CronProcess, CronReloadTracker
@@ -78,6 +79,7 @@ class LocalCrontabInventory:
         self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
         scheduler = find_scheduler_crontab(self._request.socket)
         self._cron = CronDaemonMonitor(scheduler.pid if scheduler else 0)
+        self._command = CommandMonitor(installed_command_files())
         self._reload_monitor = CronDaemonMonitor()
         """Unlike `_cron`, it is also used while there is no guarded line: cron can overlook the first one."""
         self._table_file = open_cron_table_file(runtime_directory, boot_id(), lambda: self._reloads.state)
@@ -109,8 +111,11 @@ class LocalCrontabInventory:
     def check_cron(self) -> bool | None:
         """Check whether the cron daemon is running, update this node's status, and return the result.
 
-        Return None if that cannot be determined, or if no crontab line uses `leader`.
+        Return None if that cannot be determined, or if no crontab line uses `leader`. The command that
+        cron calls is checked too.
         """
+        if (missing := self._command.check()) != self.current.missing_command:
+            self._set(replace(self.current, missing_command=missing))
         previous = self._cron.daemon
         running = self._is_cron_running(self.current.inventory)
         self._rescan_if_cron_restarted(previous)

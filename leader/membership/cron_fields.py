@@ -40,8 +40,18 @@ def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[
 
 
 def _encode_report(report: CronReadinessReport) -> list[object]:
-    fields: list[object] = [report.state, int(report.ranks_last), report.blocker or "", report.silent_term]
-    # Released agents ignore further fields.
+    """Encode a report as a list. Released agents ignore the fields that they do not know.
+
+    But 0.8 drops a whole report if it does not know the state. Suppose that web1 has lost its command and
+    handed over to web2, which has 0.8 and a lower priority. web2 would take web1 for healthy, and give the
+    leadership back again and again. So that state travels as a stopped cron, which has the same effects,
+    and a further field has the real one.
+    """
+    lacks_command = report.state is CronReadiness.NO_COMMAND
+    state = CronReadiness.NO_DAEMON if lacks_command else report.state
+    fields: list[object] = [state, int(report.ranks_last), report.blocker or "", report.silent_term]
+    if lacks_command:
+        return [*fields, list(report.blocking_jobs), report.state]
     return [*fields, list(report.blocking_jobs)] if report.blocking_jobs else fields
 
 
@@ -66,7 +76,7 @@ def _decode_report(fields: list[Any]) -> CronReadinessReport:
     try:
         state, ranks_last, blocker, term, *more = fields
         return CronReadinessReport(
-            CronReadiness(state),
+            CronReadiness.NO_COMMAND if more[1:2] == [CronReadiness.NO_COMMAND] else CronReadiness(state),
             bool(ranks_last),
             CronHandoverBlockReason(blocker) if blocker else None,
             require_int(term, maximum=MAX_TERM),

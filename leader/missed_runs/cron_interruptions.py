@@ -1,4 +1,4 @@
-"""Find the periods in which this node's cron was stopped or lacked the crontab, and then recovered.
+"""Find the periods in which this node's cron was stopped or lacked the crontab or the `leader` command.
 
 A short interruption moves no leadership, but an `is-leader` run that was due meanwhile is lost without a
 record. Only the node itself can tell: a restart of cron may fit between two of its heartbeats.
@@ -8,7 +8,7 @@ All times are by the local wall clock. No election decision depends on this modu
 
 from leader.base.immutable import immutable
 from leader.model.cron_readiness import CronReadiness
-from leader.model.inventory import CRONTAB_POLL_MS
+from leader.model.inventory import CRONTAB_POLL_MS, CrontabInventory
 from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot
 
 CRON_STARTUP_MS = 500
@@ -32,6 +32,7 @@ class CronInterruptionDetector:
         self._election = election
         self._last_ready: tuple[NodeCronSnapshot, CronDaemonObservation] | None = None
         self._was_stopped = self._lacked_lines = False
+        self._command_missing_since_ms: int | None = None
 
     def observe(self, node: NodeCronSnapshot, cron: CronDaemonObservation | None) -> CronInterruption | None:
         """Return the interruption that has ended since the last call, if any."""
@@ -41,6 +42,16 @@ class CronInterruptionDetector:
         self._lacked_lines |= node.has_lines(self._election) is False
         if cron is None or not (node.status.cron_running and node.has_lines(self._election)):
             return None
+        if node.missing_command:
+            self._command_missing_since_ms = node.missing_command.last_seen_ms
+        elif self._command_missing_since_ms is not None:
+            since_ms, self._command_missing_since_ms = self._command_missing_since_ms, None
+            return CronInterruption(CronReadiness.NO_COMMAND, since_ms, cron.seen_ms, node)
+        return self._find_cron_interruption(node, node.inventory, cron)
+
+    def _find_cron_interruption(
+        self, node: NodeCronSnapshot, inventory: CrontabInventory, cron: CronDaemonObservation
+    ) -> CronInterruption | None:
         last_ready, self._last_ready = self._last_ready, (node, cron)
         lacked_lines, self._lacked_lines = self._lacked_lines, False
         started_ms = cron.started_ms + CRON_STARTUP_MS
@@ -51,7 +62,7 @@ class CronInterruptionDetector:
         last_node, last_cron = last_ready
         if lacked_lines:
             since_ms, until_ms = last_cron.seen_ms - CRONTAB_POLL_MS, max(started_ms, node.status.changed_ms)
-            restored = last_node.updated(node.status, node.inventory)
+            restored = last_node.updated(node.status, inventory)
             return CronInterruption(CronReadiness.NO_LINES, since_ms, until_ms, restored)
         if cron.pid != last_cron.pid and started_ms > last_cron.seen_ms:
             return CronInterruption(CronReadiness.NO_DAEMON, last_cron.seen_ms, started_ms, node)

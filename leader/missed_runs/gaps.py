@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.immutable import immutable
-from leader.model.cron_readiness import CALL_TIMEOUT_MS, CronReadiness
+from leader.model.cron_readiness import CALL_TIMEOUT_MS, MAX_COMMAND_ABSENCE_MS, CronReadiness
 from leader.model.handover import is_leader_lines
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
@@ -20,7 +20,11 @@ from leader.model.node_cron import NodeCronSnapshot
 MAX_CALL_DELAY_MS = 2_500
 """How far into the minute cron may call a guard. Debian's cron wakes between one and two seconds into it."""
 
-MAX_DETECTION_DELAY_MS = {CronReadiness.NO_DAEMON: 4_000, CronReadiness.NO_LINES: 10_000}
+MAX_DETECTION_DELAY_MS = {
+    CronReadiness.NO_DAEMON: 4_000,
+    CronReadiness.NO_LINES: 10_000,
+    CronReadiness.NO_COMMAND: MAX_COMMAND_ABSENCE_MS + 8_000,
+}
 """How long a node may take to notice these faults of its own cron."""
 CALL_SEARCH_SPANS_MS = (2 * MINUTE_MS, HOUR_MS, DAY_MS, 32 * DAY_MS)
 """The search for a hung cron's last job widens in these steps, which bounds its cost."""

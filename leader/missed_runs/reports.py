@@ -22,6 +22,10 @@ MAX_LISTED_JOBS = 20
 MAX_DESCRIBED_JOBS = 3
 MAX_EVENT_JOBS = 200
 """Each job in the event gets a warning. An alert stores no more names."""
+_INTERRUPTIONS: dict[CronReadiness | None, str] = {
+    CronReadiness.NO_LINES: "had no crontab",
+    CronReadiness.NO_COMMAND: "lacked the leader command",
+}
 
 
 def describe_change(election: str, period: LeaderlessPeriod) -> str:
@@ -35,7 +39,7 @@ def describe_change(election: str, period: LeaderlessPeriod) -> str:
 
 def describe_interruption(period: LeaderlessPeriod) -> str:
     """Describe a period that ended when the leader's cron recovered."""
-    fault = "had no crontab" if period.cron_fault is CronReadiness.NO_LINES else "was not running"
+    fault = _INTERRUPTIONS.get(period.cron_fault, "was not running")
     since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
     return f"cron on the leader {period.previous} {fault} at some time between {since} and {until}"
 

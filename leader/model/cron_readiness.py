@@ -14,6 +14,8 @@ MAX_REPORTED_JOBS = MAX_NAMED_JOBS + 1
 """One more than a message names, to show that the list goes on."""
 CALL_TIMEOUT_MS = 15_000
 """How long another node's call waits before it is evidence. By default it waits twice as long."""
+MAX_COMMAND_ABSENCE_MS = 60_000
+"""An upgrade with pip removes the command for up to about 15 s, and must not move the leadership."""
 
 
 class CronReadiness(StrEnum):
@@ -24,6 +26,8 @@ class CronReadiness(StrEnum):
     """There is no evidence either way, or `follow_cron` is off."""
     NO_LINES = "no-lines"
     NO_DAEMON = "no-daemon"
+    NO_COMMAND = "no-command"
+    """The agent's own `leader` command has been missing for `MAX_COMMAND_ABSENCE_MS`."""
     SILENT = "silent"
     """Cron did not call a job that this node is known to call together with another node."""
 
@@ -45,6 +49,7 @@ class CronReadiness(StrEnum):
 _CAUSES = {
     CronReadiness.NO_LINES: "no crontab on {node} has a job of election {election}",
     CronReadiness.NO_DAEMON: "cron is not running on {node}",
+    CronReadiness.NO_COMMAND: "the leader command is missing on {node}",
     CronReadiness.SILENT: "cron on {node} did not start a due job of election {election}",
 }
 

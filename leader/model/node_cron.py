@@ -81,6 +81,14 @@ class UnguardedPeriod(NamedTuple):
     until_ms: int | None = None
 
 
+class MissingCommand(NamedTuple):
+    """The `leader` command that started this agent is gone, so cron's guarded lines start nothing."""
+
+    last_seen_ms: int
+    is_overdue: bool = False
+    """Whether it has been missing for longer than an upgrade would explain."""
+
+
 @immutable
 class NodeCronSnapshot:
     """A node's cron status and crontab inventory. The inventory is None if the node has published none."""
@@ -94,6 +102,8 @@ class NodeCronSnapshot:
     """The lines that cron ran until it ignored their file, with their install times."""
     unguarded_periods: Mapping[JobKey, UnguardedPeriod] = field(default_factory=dict)
     """The latest period of each job that has lacked its guard recently."""
+    missing_command: MissingCommand | None = None
+    """Known only for the local node. Other nodes learn of it from its cron readiness."""
 
     @property
     def is_known(self) -> bool:
@@ -204,6 +214,7 @@ class NodeCronSnapshot:
             {line.key: self.line_installed_ms(line) for line in kept},
             self._next_interrupted_lines(inventory),
             self._next_unguarded_periods(inventory, status.changed_ms),
+            self.missing_command,
         )
 
     def _next_interrupted_lines(self, inventory: CrontabInventory) -> dict[GuardedCrontabLine, int]:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from leader.base.plurals import format_count
 from leader.base.setting_commands import observe_election_advice
 from leader.model.cluster_state import ClusterState
+from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN, USER_REFUSED, CrontabIssue
 from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
 from leader.model.runs import JobKey
@@ -92,8 +93,15 @@ CONSEQUENCES: Mapping[str, str] = {
 """What a finding costs. For the other codes, that depends on the line or on the cron."""
 
 
+def _missing_commands(state: ClusterState) -> Iterator[Problem]:
+    faults = {fault.node: fault for fault in state.cron_faults if fault.state is CronReadiness.NO_COMMAND}
+    for node, fault in faults.items():
+        yield Problem(ProblemKind.COMMAND_MISSING, fault.state.describe(node, fault.election), node=node)
+
+
 def crontab_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield the problems of the live nodes' crontabs and cron daemons."""
+    yield from _missing_commands(state)
     findings: dict[CrontabIssue, list[str]] = {}
     refused_jobs: dict[str, set[str]] = {}
     for node in state.live_inventories:

@@ -4,6 +4,7 @@ Both nodes have an alert command. No notification may be sent twice, and none ab
 """
 
 import json
+import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
@@ -12,7 +13,14 @@ import pytest
 from tests.e2e.released import PREVIOUS_RELEASE, shared_release
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import term_of
-from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster, needs_cron_cluster
+from tests.support.cron_cluster import (
+    MINUTE_S,
+    PROGRAMS,
+    CronCluster,
+    CronNode,
+    cron_cluster,
+    needs_cron_cluster,
+)
 from tests.support.job_api import problem_kinds, request
 from tests.support.polling import until
 from tests.support.receivers import ALERT_TIMEOUT_S
@@ -212,3 +220,22 @@ def test_released_leader_keeps_leading_if_all_lines_are_another_users(plain: Pla
     assert (old.leads(), term_of(old)) == (True, term)
     plain.assert_each_run_started_once(first_minute)
     plain.assert_healthy_and_silent()
+
+
+@pytest.mark.parametrize("jobs", [("root",)], ids="-".join)
+def test_released_node_takes_over_from_one_without_its_command_and_keeps_leading(plain: PlainCluster) -> None:
+    """The current node has the higher priority, so the released one would otherwise hand back."""
+    old, new, programs = plain.old, plain.new, plain.cluster.directory / "programs"
+    programs.mkdir()
+    for name in ("leader", "leader-python"):
+        shutil.copy(PROGRAMS / name, programs)
+    new.program = (str(programs / "leader"),)
+    for node, priority in ((old, 100), (new, 200)):
+        node.configure(replace(node.settings, elections={"default": priority}, more="preempt = true"))
+    plain.start(new)
+    plain.join(old)
+    shutil.rmtree(programs)
+    until(old.leads, "the released node takes over", 2 * MINUTE_S)
+    term = term_of(old)
+    plain.wait_minutes(QUIET_MINUTES)
+    assert (old.leads(), term_of(old)) == (True, term)

@@ -91,7 +91,7 @@ VALUES = {
     LeaseVerdict: "observed granted changed not-released term-too-low not-holder other-configuration",
     LeadershipEndCause: "released handed-over preempted paused unfit unguarded observes quorum-lost "
     "frozen clock-jumped expired unseen",
-    CronReadiness: "ready unknown no-lines no-daemon silent",
+    CronReadiness: "ready unknown no-lines no-daemon no-command silent",
     CronHandoverBlockReason: "operator hooks guard external-jobs older-node rate-limit no-successor",
     CronGuardCommand: "is-leader once leader-once",
     AlertResolution: "recovered cleared removed",

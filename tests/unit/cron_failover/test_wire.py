@@ -26,3 +26,11 @@ def test_malformed_readiness_report_is_decoded_as_unknown(fields: object) -> Non
     """That differs from an older agent, which publishes none."""
     assert decode_readiness({"e": fields}, ["e"]) == {"e": CronReadinessReport()}
     assert decode_readiness(None, ["e"]) is None
+
+
+def test_missing_command_is_encoded_as_a_stopped_cron_with_a_further_field() -> None:
+    """A released agent reads only the first five fields, and would drop a report with an unknown state."""
+    reports = {"e": CronReadinessReport(CronReadiness.NO_COMMAND, ranks_last=True)}
+    text = json.dumps(encode_readiness(reports))
+    assert text == '{"*": ["no-daemon", 1, "", 0, [], "no-command"]}'
+    assert decode_readiness(json.loads(text), reports) == reports

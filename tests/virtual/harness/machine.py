@@ -46,6 +46,7 @@ class Machine:
         """The `leader run` of each installed service. It starts again at a boot."""
         self.cron = Cron(self)
         self.is_on, self.is_shutting_down, self.is_disk_full = True, False, False
+        self.has_command = True
         self.is_paused, self.pause_duration = False, ""
         """What the test has asked for with `pause`."""
         self.boot_id = self.loop.random.randbytes(16).hex()

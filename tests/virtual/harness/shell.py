@@ -100,12 +100,14 @@ def start(argv, added_variables) -> Process:
     return parent.spawn(partial(run, argv), parent.environment | dict(added_variables))
 
 
-def run(argv) -> int:  # noqa: PLR0911 - one for each program
+def run(argv) -> int:  # noqa: C901, PLR0911 - one for each program
     """Run a program in the current process, and return its exit code."""
     current_process().argv = list(argv)
     match [argv[0].rpartition("/")[2], *argv[1:]]:
         case ["sh" | "bash", "-c", line]:
             return _run_line(line)
+        case ["leader" | "leader-once", *_] if not current_process().machine.has_command:
+            return 127
         case ["leader-once", *arguments]:
             sleep(GUARD_START_S)
             return crontab_shell.main(arguments)

@@ -28,6 +28,7 @@ from leader.cron import daemon, host, isolation
 from leader.cron.dialects import DEBIAN
 from leader.cron.execution import job_context, late_run, mail, pam
 from leader.election import lease_files, store
+from leader.inventory import command_monitor
 from leader.jobs import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
 from leader.model.inventory import CrontabScanSettings
 from leader.model.node_cron import CronDaemonObservation
@@ -99,6 +100,21 @@ def _is_cron_running(monitor: daemon.CronDaemonMonitor) -> bool:
         age_ms = (machine.loop.now_ns - cron.started_ns) // MILLISECOND_NS
         monitor.daemon = CronDaemonObservation(cron.pid, now_ms - age_ms, now_ms, start_ticks=cron.pid)
     return machine.cron.is_running
+
+
+class _CommandFiles:
+    """The files of a machine's `leader` command. A path that no machine has stands for a missing one."""
+
+    def __init__(self, machine) -> None:
+        self._machine = machine
+
+    def __iter__(self):
+        return iter(() if self._machine.has_command else (str(self._machine.root / "opt/leader/bin/leader"),))
+
+
+@replaces(command_monitor, "installed_command_files")
+def _installed_command_files():
+    return _CommandFiles(current_process().machine)
 
 
 @replaces(daemon, "running_cron_jobs")
