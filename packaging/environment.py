@@ -28,19 +28,13 @@ END_OF_FAST_PATH = "# Continue in leader-python.\n"
 """Below this line, the script `leader` searches beside itself, which would fail for its copy in /usr/bin."""
 PYTHON_LAUNCHERS = {"leader-python": "leader-python", "leader-once": "leader-once-python"}
 """Installed names and their sources. At this fixed path, leader-once needs no shell wrapper."""
-LAUNCHER_HEADER = f"""\
-#!/{PREFIX}/bin/python -I
-import sys
-
+VERSION_CHECK = f"""\
 python = "%d.%d" % sys.version_info[:2]
 if python not in {PYTHONS}:
     remedy = "install Python {PYTHONS[0]} to {PYTHONS[-1]}, and then reinstall leader"
-    print("leader: this package does not run on Python %s: %s" % (python, remedy), file=sys.stderr)
-    if sys.argv[1:2] == ["health"] and ("--live" in sys.argv or "--ready" in sys.argv):
-        sys.exit(1)
-    sys.exit(75 if sys.argv[1:2] in (["-c"], ["once"], ["run"], ["fence"]) else 3)
+    refuse("this package does not run on Python %s: %s" % (python, remedy))
 """
-"""The linked `python3` can become any version. A failed import would exit 1, which means "not the leader"."""
+"""The linked `python3` can become any version. The check goes before a launcher's first `try`."""
 
 LIBRARIES = f"{PREFIX}/dist-packages"
 """All Python versions share this directory. Its name sorts before `lib`, so it is unpacked first."""
@@ -74,7 +68,8 @@ def create_environment(root: Path, machine: str) -> Path:
     (programs / "leader").write_text(f'{fast_path}exec /{PREFIX}/bin/leader-python "$@"\n')
     for name, source in PYTHON_LAUNCHERS.items():
         script = (PACKAGING / "bin" / source).read_text()
-        (programs / name).write_text(script.replace("#!python\n", LAUNCHER_HEADER, 1))
+        script = script.replace("#!python\n", f"#!/{PREFIX}/bin/python -I\n", 1)
+        (programs / name).write_text(script.replace("\ntry:\n", f"\n{VERSION_CHECK}try:\n", 1))
     for name in ("leader", *PYTHON_LAUNCHERS):
         (programs / name).chmod(0o755)
     return packages

@@ -109,6 +109,7 @@ PROCESS = [
     "e2e/test_is_leader_shell.py",
     "e2e/test_job_controls.py",
     "e2e/test_once.py",
+    "e2e/test_replaced_python.py",
     "e2e/test_output_upload.py",
     "e2e/test_run.py",
     "e2e/test_service_requests.py",
