@@ -5,6 +5,7 @@ import os
 import re
 import resource
 import socket
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,7 +21,8 @@ from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
 from leader.problems.verdict import Verdict
 from leader.server.peers import read_peer_credentials
-from leader.setup.installation.system_files import change_over_command
+from leader.setup.installation.environment import EnvironmentRefusedError, check_environment
+from leader.setup.installation.system_files import change_over_command, is_installed_environment
 from leader.setup.services import find_disabled_units
 from leader.tui.decode import read_history
 
@@ -65,7 +67,18 @@ def collect_host_facts(agent_socket: str, agent_pid: int, config: Config | None 
         missing_watchdog="" if not watchdog or may_exist(watchdog) else watchdog,
         disabled_units=find_disabled_units(config) if config else (),
         change_over_command=change_over_command(),
+        environment_fault=_find_environment_fault(),
     )
+
+
+def _find_environment_fault() -> tuple[str, str] | None:
+    """Repeat setup's check of an installation with pip. Only root can see all of its files."""
+    if os.geteuid() == 0 and is_installed_environment(Path(sys.prefix)):
+        try:
+            check_environment()
+        except EnvironmentRefusedError as error:
+            return error.problem, error.remedy
+    return None
 
 
 def listener_credentials(agent_socket: str) -> tuple[int, int]:

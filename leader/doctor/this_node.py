@@ -209,6 +209,8 @@ class HostDiagnosticData:
     """This node's systemd units that run now, but would not start at the next boot."""
     change_over_command: str = ""
     """The remedy if the units of an installation with pip override those of the package."""
+    environment_fault: tuple[str, str] | None = None
+    """Why setup would refuse the Python environment that the service uses, and the remedy."""
 
 
 def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
@@ -220,6 +222,7 @@ def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
         *_files(facts),
         *_watchdog(facts),
         *_units(facts),
+        *_environment(facts),
     ]
 
 
@@ -307,3 +310,10 @@ def _units(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "they miss the package's upgrades, and crontabs cannot be scanned once that environment is gone",
             facts.change_over_command,
         )
+
+
+def _environment(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+    if facts.environment_fault:
+        problem, remedy = facts.environment_fault
+        impact = "the agent may fail at its next start, or another user may become root"
+        yield DoctorFinding(FindingSeverity.CRITICAL, "host-environment-unsuitable", problem, impact, remedy)

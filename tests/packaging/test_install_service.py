@@ -1,5 +1,6 @@
 """What `leader setup --install-service` refuses, writes and keeps. `test_pip.py` runs the installed node."""
 
+import json
 import re
 
 import pytest
@@ -86,6 +87,52 @@ def test_environment_in_roots_home_is_refused_with_commands_that_work(node):
     error = refusal(node, "/root/env/bin/leader setup --install-service")
     assert "under /root" in error
     assert "runs from /opt/leader" in run_in_source(node, error.partition("instead: ")[2])
+
+
+def test_advice_names_a_free_directory_and_a_python_that_is_new_enough(node):
+    """/opt is not root's, and `python3` refuses as a version before 3.11 would."""
+    node.do("ln -sf $(realpath /usr/bin/python3) /opt/leader/bin/python3; chown nobody /opt")
+    node.do("mv /usr/bin/python3 /run; ln -s /bin/false /usr/bin/python3")
+    try:
+        advice = refusal(node).partition("instead: ")[2]
+        assert re.match(r"umask 022 && /usr/bin/python3\.\d+ -m venv /usr/local/leader ", advice)
+        assert "runs from /usr/local/leader" in run_in_source(node, advice)
+    finally:
+        node.do("chown root /opt; mv /run/python3 /usr/bin; rm -rf /usr/local/leader")
+
+
+def test_environment_that_only_roots_group_can_change_is_refused_with_a_chmod_that_works(node):
+    """That is the result of umask 002. With another group, it is no longer trustworthy."""
+    node.do("chmod g+w /opt; chmod -R g+w /opt/leader; chgrp users /opt/leader/bin")
+    assert "-m venv" in refusal(node)
+    node.do("chgrp root /opt/leader/bin")
+    command = refusal(node).partition("run: ")[2]
+    assert command == "chmod -R g-w /opt/leader && chmod g-w /opt\n"
+    node.do(command)
+    node.do(INSTALL_SERVICE)
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        ("chown -R nobody /opt/leader", "-m venv"),
+        (f"chmod -R o= {LIBRARIES}/leader", "chmod -R a+rX /opt/leader"),
+    ],
+    ids=["given to another user", "upgraded under umask 027"],
+)
+def test_doctor_reports_an_installed_environment_that_setup_would_refuse(node, change, expected):
+    """It says nothing about an environment that the service does not use."""
+
+    def remedies():
+        findings = json.loads(node.run("/opt/leader/bin/leader doctor --json").output)["findings"]
+        return [each["remedy"] for each in findings if each["code"] == "host-environment-unsuitable"]
+
+    node.do(INSTALL_SERVICE)
+    assert remedies() == []
+    node.do(change)
+    assert [expected in remedy for remedy in remedies()] == [True]
+    node.do("ln -sf /bin/true /usr/bin/leader")
+    assert remedies() == []
 
 
 def test_private_environment_is_refused_with_a_command_that_works(node):

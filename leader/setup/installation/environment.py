@@ -16,18 +16,21 @@ import site
 import stat
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from leader.errors import Refused
 from leader.setup.installation.system_files import COMMANDS, DATA_DIRECTORY
 
-SUGGESTED_DIRECTORIES = ("/opt/leader", "/usr/local/lib/leader", "/srv/leader")
+SUGGESTED_DIRECTORIES = ("/opt/leader", "/usr/local/leader", "/srv/leader")
+"""Not /usr/local/lib/leader: SELinux would label its programs as libraries, which cron may not execute."""
+SUITABLE_PYTHON_CODE = "import sys; sys.exit(sys.version_info < (3, 11))"
 UNAVAILABLE_DIRECTORIES = ("/home", "/root", "/run", "/tmp", "/var/tmp")  # noqa: S108 - they are refused
 """The units' sandboxes hide these, or a reboot empties them."""
 PLAIN_PATH = re.compile(r"[\w./-]+", re.ASCII)
 """A path that needs no quoting in a unit, a script's first line or needrestart's Perl."""
 BYTECODE_DIRECTORY = "__pycache__"
+MAX_LISTED_PATHS = 5
 LIST_CODE = """\
 import json, sys, leader
 with open("/proc/self/maps") as maps:
@@ -41,11 +44,20 @@ class UnsuitableEnvironmentError(Exception):
     """The environment must be replaced. The text says why."""
 
 
+class EnvironmentRefusedError(Refused):
+    """The environment is unsafe or unusable for the service."""
+
+    def __init__(self, problem: str, remedy: str) -> None:
+        super().__init__(f"{problem}; {remedy}")
+        self.problem = problem
+        self.remedy = remedy
+
+
 def check_environment() -> Path:
     """Check the running environment, and return its directory.
 
     Raises:
-        Refused: it is unsafe or unusable; the message says what to run instead.
+        EnvironmentRefusedError: it is unsafe or unusable.
     """
     environment, checker = Path(sys.prefix), PermissionChecker()
     try:
@@ -53,15 +65,46 @@ def check_environment() -> Path:
         for path in _code_locations(environment):
             checker.check_tree(path)
     except UnsuitableEnvironmentError as error:
-        new = next(filter(_is_free, SUGGESTED_DIRECTORIES), "NEW_DIRECTORY")
-        raise Refused(
-            f"{error}; run this as root in leader's source instead: umask 022 && /usr/bin/python3 -m venv "
-            f"{new} && {new}/bin/pip install . && {new}/bin/leader setup --install-service"
-        ) from None
-    if checker.unreadable:
-        first = checker.unreadable[0]
-        raise Refused(f"the service's user cannot use {first}; run: {_chmod_command(first, environment)}")
+        raise EnvironmentRefusedError(str(error), _describe_new_environment()) from None
+    for paths, mode, problem in (
+        (
+            checker.group_writable,
+            "g-w",
+            "root would run this environment every minute, but its group can change",
+        ),
+        (checker.unreadable, "a+rX", "the service's user cannot use"),
+    ):
+        if paths:
+            command = _chmod_command(mode, paths, environment)
+            raise EnvironmentRefusedError(f"{problem} {paths[0]}", f"run: {command}")
     return environment
+
+
+def _describe_new_environment() -> str:
+    """Say how to create an environment that passes the check."""
+    new = next((path for path in SUGGESTED_DIRECTORIES if _is_free(path)), "NEW_DIRECTORY")
+    python = next((str(path) for path in _installed_pythons() if _is_suitable_python(path)), "")
+    preparation = "" if python else "install your system's package of Python 3.11 or later, and "
+    return (
+        f"{preparation}run this as root in leader's source instead: "
+        f"umask 022 && {python or 'PYTHON'} -m venv {new} && "
+        f"{new}/bin/pip install . && {new}/bin/leader setup --install-service"
+    )
+
+
+def _installed_pythons() -> Iterator[Path]:
+    """Yield the system's Pythons, and then the running one. `python3` may be too old, as on RHEL 9."""
+    yield Path("/usr/bin/python3")
+    yield from sorted(Path("/usr/bin").glob("python3.[1-9][0-9]"))
+    yield Path(sys.executable).resolve()
+
+
+def _is_suitable_python(path: Path) -> bool:
+    # The permissions come first, because root is about to run this file.
+    if not (_is_protected(path) and os.access(path, os.X_OK) and PLAIN_PATH.fullmatch(str(path))):
+        return False
+    command = [str(path), "-I", "-c", SUITABLE_PYTHON_CODE]
+    return subprocess.run(command, env={}, capture_output=True, check=False).returncode == 0  # noqa: S603
 
 
 def _check_layout(environment: Path) -> None:
@@ -100,20 +143,27 @@ def _code_locations(environment: Path) -> Iterator[Path]:
 
 def _is_free(directory: str) -> bool:
     """Return whether a new environment in this directory would pass the check."""
+    return _is_protected(Path(directory)) and not os.path.lexists(directory)
+
+
+def _is_protected(path: Path) -> bool:
+    """Return whether only root can change a path, and whether it is in a place that the service can use."""
+    checker = PermissionChecker()
     try:
-        PermissionChecker().check_path(Path(directory))
+        checker.check_path(path)
     except UnsuitableEnvironmentError:
         return False
-    return not os.path.lexists(directory)
+    return not checker.group_writable
 
 
-def _chmod_command(path: Path, environment: Path) -> str:
-    """Return the command that makes `path` usable, together with the rest of its installation."""
-    for installation in (environment.resolve(), Path(sys.base_prefix).resolve()):
-        # A prefix such as /usr also holds other programs' files, which may be private on purpose.
-        if path.is_relative_to(installation) and installation not in (Path("/usr"), Path("/usr/local")):
-            return f"chmod -R a+rX {shlex.quote(str(installation))}"
-    return f"chmod a+rX {shlex.quote(str(path))}"
+def _chmod_command(mode: str, paths: Sequence[Path], environment: Path) -> str:
+    """Return the command that changes the mode of these paths, and of the rest of their installation."""
+    # A prefix such as /usr also holds other programs' files, which may have their modes on purpose.
+    roots = {environment.resolve(), Path(sys.base_prefix).resolve()} - {Path("/usr"), Path("/usr/local")}
+    trees = sorted(root for root in roots if any(path.is_relative_to(root) for path in paths))
+    others = [path for path in dict.fromkeys(paths) if not any(map(path.is_relative_to, trees))]
+    commands = (["chmod", "-R", mode], trees), (["chmod", mode], others[:MAX_LISTED_PATHS])
+    return " && ".join(shlex.join([*words, *map(str, targets)]) for words, targets in commands if targets)
 
 
 class PermissionChecker:
@@ -122,6 +172,8 @@ class PermissionChecker:
     def __init__(self) -> None:
         self.unreadable: list[Path] = []
         """The files and directories that an ordinary user cannot read, run or enter."""
+        self.group_writable: list[Path] = []
+        """Those of root:root that the group can change, as after a umask of 002."""
         self._checked_paths: set[Path] = set()
         self._checked_trees: set[str] = set()
 
@@ -153,11 +205,14 @@ class PermissionChecker:
             self.check_path(Path(os.path.realpath(path.parent), path.readlink()))
             return
         # If an ACL lets anyone write, the group's bits show it.
-        if status.st_uid or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+        is_group_writable = status.st_mode & stat.S_IWGRP
+        if status.st_uid or status.st_mode & stat.S_IWOTH or (is_group_writable and status.st_gid):
             raise UnsuitableEnvironmentError(
                 f"root would run this environment every minute, but another user can change {path.resolve()} "
                 f"(owner {status.st_uid}, mode {stat.S_IMODE(status.st_mode):o})"
             )
+        if is_group_writable:
+            self.group_writable.append(path.resolve())
         if not stat.S_ISDIR(status.st_mode):
             self._require_permissions(
                 path, stat.S_IROTH | (stat.S_IXOTH if status.st_mode & stat.S_IXUSR else 0)

@@ -108,6 +108,13 @@ def is_unchanged(path: Path, record: Mapping[str, str]) -> bool:
     return bool(checksum) and (checksum == record.get(str(path)) or checksum in MANUAL_CHECKSUMS)
 
 
+def is_installed_environment(environment: Path) -> bool:
+    """Return whether the service and cron run this environment, as after `--install-service`."""
+    command = Path("/usr/bin", COMMANDS[0])
+    is_linked = command.is_symlink() and command.resolve() == (environment / "bin" / command.name).resolve()
+    return is_linked and (UNIT_DIRECTORY / PACKAGE_UNIT.name).exists() and not PACKAGE_UNIT.exists()
+
+
 def change_over_command() -> str:
     """Return the command that removes this installation's units if they override a package's, or else "".
 
