@@ -2,13 +2,14 @@
 
 import re
 import tomllib
-from importlib.metadata import distributions
+from importlib.metadata import distributions, version
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from packaging.version import Version
 from tests.e2e.installed import PROJECT, run
 from tests.packaging.pythons import PYTHONS
 
@@ -62,3 +63,11 @@ def test_package_has_exactly_the_required_dependencies(deb: Path, tmp_path: Path
         ]
     assert required == locked_versions("runtime")
     assert installed.keys() == {"leader", *required}
+
+
+@pytest.mark.parametrize(("name", "parts"), [("psutil", 1), ("redis", 1), ("textual", 1), ("typer", 2)])
+def test_upper_bound_excludes_the_next_incompatible_release(name: str, parts: int) -> None:
+    """The tests run with the newest allowed version. Before 1.0, each minor release may be incompatible."""
+    (requirement,) = (each for each in map(Requirement, REQUIREMENTS["runtime"]) if each.name == name)
+    *same, last = Version(version(name)).release[:parts]
+    assert ".".join(map(str, (*same, last + 1))) not in requirement.specifier
