@@ -78,6 +78,7 @@ def test_node_is_repaired_as_advised_after_an_os_upgrade_replaces_python(wheels)
         start_servers(node)
         lead(node)
         node.do(f"ln -sf {copy_python(node, '3.13')} /usr/bin/python3")
+        node.do(f"chmod -R g-w {SHARED}/python3.13")  # as a distribution's is
         assert not node.succeeds("systemctl restart leader")
         node.wait_for_log("leader", "Python 3.13 cannot import leader")
         for command, code in (("leader is-leader", 3), ("leader health", 3), ("leader-once -c true", 75)):
