@@ -1,7 +1,7 @@
 """The shared table of each waiting job's longest success, without the wait.
 
 A run's duration includes its wait for a parent or a lock, so one long wait would delay all later alerts about
-a hung run. The history cannot hold a corrected value: each merge restores it from the runs' durations.
+a stuck run. The history cannot hold a corrected value: each merge restores it from the runs' durations.
 The key is `job:election`, and the value is in milliseconds.
 """
 

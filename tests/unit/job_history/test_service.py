@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from leader.base import clock
-from leader.base.durations import MINUTE_MS
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.job_history.service import JobManagementService
 from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.run_details import RunTicket
 from leader.model.runs import RunRecord, RunState
 from leader.server.peers import PeerCredentials
 from tests.unit.agent.offline_agent import offline_agent
@@ -54,6 +55,19 @@ async def test_clear_changes_a_failure_or_a_warning_about_lost_runs_once(
         record(service, state, minutes_ago)
     assert service.is_clearable(*service.jobs_named(KEY[0])) == is_clearable
     service.history.update(service.history.get(KEY).with_clear(clock.wall_ms()))
+    assert not service.is_clearable(*service.jobs_named(KEY[0]))
+
+
+async def test_run_within_its_usual_wait_has_nothing_to_clear(
+    service: JobManagementService, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The last success waited for 30 hours, so a run is not slow after 25."""
+    monkeypatch.setattr(service.history, "run_ticket", lambda _key, _run: RunTicket(waited_ms=30 * HOUR_MS))
+    success = RunRecord(KEY[0], "done", RunState.DONE, "a", KEY[1], 1, clock.wall_ms() - 3 * DAY_MS)
+    success = replace(success, duration_ms=30 * HOUR_MS + MINUTE_MS)
+    service.run_control.record_result_details(success, "", 0)
+    service.history.record(success, DEFAULT_GAP_MS)
+    record(service, "running", 25 * 60)
     assert not service.is_clearable(*service.jobs_named(KEY[0]))
 
 

@@ -166,6 +166,26 @@ def test_neither_a_wait_nor_its_skips_count_as_stuck(cluster, ticket, age_minute
     assert messages == ([f"dump is stuck on a: {count} runs were skipped since it started"] if count else [])
 
 
+@pytest.mark.parametrize(
+    ("ticket", "age_hours", "kinds"),
+    [
+        ({"stage": RunStage.QUEUED}, 29, []),
+        ({"stage": RunStage.QUEUED}, 90, ["slow"]),
+        ({}, 1, ["stuck"]),
+    ],
+)
+def test_usual_wait_raises_the_limit_for_slow_but_not_for_stuck(cluster, ticket, age_hours, kinds):
+    """The job's longest success took 30 hours, of which its command needed a minute."""
+    now_ms = cluster.now_ms + age_hours * HOUR_MS
+    set_ticket(cluster, **ticket)
+    cluster.record("dump", "done", cluster.now_ms - 2 * DAY_MS)
+    skip_runs(cluster, 3)
+    cluster.jobs[KEY] = replace(cluster.jobs[KEY], longest_success_ms=30 * HOUR_MS)
+    cluster.overrides["without_waits"] = lambda job: replace(job, longest_success_ms=MINUTE_MS)
+    problems = find_problems(replace(cluster.state("a"), now_ms=now_ms))
+    assert [problem.kind for problem in problems] == kinds
+
+
 def test_without_a_majority_only_the_runs_own_node_lists_it(cluster):
     """Another node would not have heard of its end."""
     cluster.run(2)
