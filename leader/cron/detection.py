@@ -24,7 +24,8 @@ from leader.cron.dialects import (
 from leader.cron.ownership import CRON_SPOOLS
 from leader.cron.service import default_path
 
-PROGRAMS = ("usr/sbin/cron", "usr/sbin/crond", "sbin/crond", "usr/bin/crond", "bin/busybox")
+DAEMONS = ("usr/sbin/cron", "usr/sbin/crond", "sbin/crond", "usr/bin/crond")
+BUSYBOX_PROGRAM = "bin/busybox"
 GENERATOR = "systemd-crontab-generator"
 GENERATORS = ("usr/lib/systemd/system-generators", "lib/systemd/system-generators")
 MAX_PROGRAM_BYTES = 20_000_000
@@ -47,12 +48,13 @@ FIRST_WITH_EMPTY_VALUES = 187
 
 def detect_cron(root: Path = Path("/")) -> CronDialect:
     """Detect the cron that is installed below `root`; default to Debian's, the strictest."""
-    for program in PROGRAMS:
+    has_generator = any((root / folder / GENERATOR).exists() for folder in GENERATORS)
+    # Many machines have BusyBox only as a rescue shell, so it counts only if no other cron is installed.
+    for program in DAEMONS if has_generator else (*DAEMONS, BUSYBOX_PROGRAM):
         if dialect := _identify(root, program):
             path = default_path(root, dialect)
             return dialect if path == dialect.path else replace(dialect, path=path)
-    is_generated = any((root / folder / GENERATOR).exists() for folder in GENERATORS)
-    return SYSTEMD if is_generated else DEBIAN
+    return SYSTEMD if has_generator else DEBIAN
 
 
 def _identify(root: Path, program: str) -> CronDialect | None:

@@ -1,6 +1,7 @@
 """Detection of the installed cron's version and service settings."""
 
 import pwd
+import shutil
 import time
 from collections.abc import Mapping
 from dataclasses import replace
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.cron.detection import detect_cron
-from leader.cron.dialects import CRONIE, DEBIAN, CronDialect, parse_schedule
+from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD, CronDialect, parse_schedule
 from leader.cron.execution.job_context import cron_environment
 from leader.cron.job_lines import read_job_lines
 from leader.cron.syntax import parse_crontab
@@ -26,6 +27,26 @@ def install(root: Path, files: Mapping[str, str]) -> Path:
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
     return root
+
+
+@pytest.mark.needs("busybox")
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({}, BUSYBOX),
+        (DEBIAN_BINARY, DEBIAN),
+        ({"lib/systemd/system-generators/systemd-crontab-generator": ""}, SYSTEMD),
+        ({"usr/lib/systemd/system-generators/systemd-crontab-generator": ""}, SYSTEMD),
+    ],
+    ids=["alone", "cron", "systemd-cron of Debian 12", "systemd-cron of Debian 13"],
+)
+def test_busybox_is_detected_only_without_another_cron(
+    tmp_path: Path, files: dict[str, str], expected: CronDialect
+) -> None:
+    """Debian's busybox-static contains a crond, but does not start it."""
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/busybox").symlink_to(str(shutil.which("busybox")))
+    assert detect_cron(install(tmp_path, files)).name == expected.name
 
 
 @pytest.mark.parametrize(
