@@ -5,7 +5,7 @@ Sources: the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from itertools import pairwise, repeat
@@ -59,7 +59,8 @@ class CronDialect:
     has_strict_fields: bool = False
     """Whether fields follow the grammar of cronie 1.6 and later.
 
-    It rejects text after `*`, and accepts a reversed range: `sat-sun` ends on day 7, and others are empty.
+    It rejects text after `*`. It accepts a reversed range, which matches nothing. Since Sunday is day 0, that
+    includes `sat-sun` in all releases from 1.6.0 to 1.7.2.
     """
     supports_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
@@ -95,7 +96,7 @@ class CronDialect:
     caches_unknown_users: bool = False
     """Whether a line that was rejected for its unknown user stays rejected until the file changes."""
     rejects_reversed_ranges: bool = False
-    """Whether a range such as `22-2` is an error, despite `has_strict_fields`. `sat-sun` is still valid."""
+    """Whether a range such as `22-2` is an error, despite `has_strict_fields`. `sat-sun` then means `6-7`."""
     guards_every_line: bool = False
     """Whether `leader-once` starts every line, so that `SHELL=` means `LEADER_SHELL=`."""
     adjusts_named_zones: bool = False
@@ -251,11 +252,9 @@ class CronSchedule:
     @property
     def is_empty(self) -> bool:
         """Whether the schedule never fires."""
-        return not (
-            self.minutes
-            and self.months
-            and ((self.days_of_month and self.days_of_week) or self.matches_either_day)
-        )
+        day_fields = self.days_of_month, self.days_of_week
+        has_days = any(day_fields) if self.matches_either_day else all(day_fields)
+        return not (self.minutes and self.months and has_days)
 
 
 @lru_cache(maxsize=4096)
@@ -281,6 +280,20 @@ def parse_schedule(text: str, cron: CronDialect) -> CronSchedule | None:
         matches_either_day=not (words[2].startswith("*") or words[4].startswith("*")),
         is_random=cron.supports_random and "~" in text,
     )
+
+
+def empty_ranges(words: Iterable[str], cron: CronDialect) -> Iterator[tuple[str, str]]:
+    """Yield each range in a schedule's fields that this cron accepts, although it matches nothing.
+
+    Each comes with its working form if it ends on Sunday, such as `6-7` for `sat-sun`, and else with "".
+    """
+    for word, field in zip(words, FIELDS, strict=False):
+        for part in filter(None, map(PART.match, word.split(","))):
+            values = _part(part, field, cron)
+            if values is not None and not values:
+                ends_on_sunday = field.names == DAYS and _number(part["last"], field) == 0
+                step = f"/{part['step']}" if part["slash"] else ""
+                yield part[0], f"{_number(part['first'], field)}-{WEEK_DAYS}{step}" if ends_on_sunday else ""
 
 
 def shortest_period_ms(schedule: CronSchedule | None) -> int | None:
@@ -376,7 +389,7 @@ def _is_random_range(text: str, field: CronScheduleField) -> bool:
     return first is not None and last is not None and field.low <= first <= last <= field.high
 
 
-def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> Iterable[int] | None:
+def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> Sequence[int] | None:
     """Expand `*`, a number or a range, with an optional step; return None if it is invalid."""
     first = field.low if part["all"] else _number(part["first"], field)
     last = field.high if part["all"] else _number(part["last"], field) if part["dash"] else first
@@ -393,16 +406,14 @@ def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> I
         return None
     if cron.wraps_ranges:
         return _wrapped_range(first, last, step, field)
-    ends_on_zero = cron.has_strict_fields and first > last == 0 and not part["slash"]
-    if cron.rejects_reversed_ranges and first > last and not (ends_on_zero and field.names == DAYS):
-        return None
-    if ends_on_zero:
-        last = WEEK_DAYS  # meant for Sunday, but applied to every field
+    if cron.rejects_reversed_ranges and first > last:
+        ends_on_sunday = field.names == DAYS and last == 0 and not part["slash"]
+        return range(first, WEEK_DAYS + 1) if ends_on_sunday else None
     allows_reversed = cron.ignores_field_suffix or cron.has_strict_fields
     return None if step == 0 or (first > last and not allows_reversed) else range(first, last + 1, step)
 
 
-def _wrapped_range(first: int, last: int, step: int, field: CronScheduleField) -> Iterable[int]:
+def _wrapped_range(first: int, last: int, step: int, field: CronScheduleField) -> Sequence[int]:
     """Expand a range in a cron schedule field by the rules of BusyBox's cron.
 
     Ranges wrap around: the hours `22-1` are 22, 23, 0 and 1. A step of 0 gives only the first value.

@@ -12,9 +12,10 @@ from leader.base.shell_parser import TextEdit
 from leader.cron.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
 from leader.cron.container.schedule_spelling import spelling_hint
 from leader.cron.crontab_file import UTF16_MARKS, has_cr_line_endings
-from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect
+from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect, empty_ranges
 from leader.cron.guard_coverage import HARMLESS
 from leader.cron.guarded_lines import WRAPPERS
+from leader.cron.inventory_lines import schedule_text
 from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
 from leader.cron.parser import (
     ARGUMENT_START,
@@ -218,36 +219,41 @@ def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
 
 
 def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report cron schedules that never fire, and schedule fields with a suffix that cron ignores."""
-    for line in crontab.checked_lines:
-        number, value = (
-            line.entry.number,
-            WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t")),
+    """Report schedules that never fire, or that lose some times to a reversed range such as `sat-sun`."""
+    cron = crontab.host.cron
+    for entry in (line.entry for line in crontab.checked_lines):
+        ranges = dict(empty_ranges(schedule_text(entry).split(), cron))
+        cause = f"{cron.name} reads {' and '.join(ranges)} as empty"
+        remedy = "; ".join(
+            f"write {text} as {working}, since Sunday at the end of a range must be 7"
+            if working
+            else f"put the lower value of {text} first, or split it into two ranges"
+            for text, working in ranges.items()
         )
-        prefixes = [(word, PORTABLE_FIELD.match(word)) for word in value if not word.startswith("@")]
+        if entry.schedule and entry.schedule.is_empty:
+            summary = "its schedule never matches" + (f", because {cause}" if ranges else "")
+            remedy = remedy or "name a day of the month from 1 to 31"  # BusyBox accepts day 0
+            yield CrontabProblem(
+                CRITICAL, "crontab-never", entry.number, summary, "so the job never starts", remedy
+            )
+        elif ranges:
+            impact = "the job starts only at the schedule's other times"
+            yield CrontabProblem(WARNING, "crontab-schedule", entry.number, cause, impact, remedy)
+
+
+def check_field_suffix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report schedule fields with a suffix that cron ignores."""
+    for line in crontab.checked_lines:
+        words = WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t"))
+        prefixes = [(word, PORTABLE_FIELD.match(word)) for word in words if not word.startswith("@")]
         truncated = next(
             ((word, prefix.group()) for word, prefix in prefixes if prefix and prefix.group() != word), None
         )
-        schedule = line.entry.schedule
-        if schedule and schedule.is_empty:
-            summary, remedy = (
-                "its schedule never matches",
-                "write the earlier day or hour first, as in mon-fri",
-            )
-            yield CrontabProblem(
-                CRITICAL, "crontab-never", number, summary, "so the job never starts", remedy
-            )
-        elif truncated and "~" not in truncated[0]:
+        if truncated and "~" not in truncated[0]:
             summary = f"{crontab.host.cron.name} reads {truncated[1]!r} of {truncated[0]!r}"
             impact = "it ignores the rest of the field"
-            yield CrontabProblem(
-                WARNING,
-                "crontab-schedule",
-                number,
-                summary,
-                impact,
-                f"write {truncated[1]}, or use different syntax",
-            )
+            remedy = f"write {truncated[1]}, or use different syntax"
+            yield CrontabProblem(WARNING, "crontab-schedule", line.entry.number, summary, impact, remedy)
 
 
 def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -373,6 +379,7 @@ RULES = (
     check_length,
     check_invalid_lines,
     check_schedule,
+    check_field_suffix,
     check_sixth_field,
     check_command_option,
     check_characters,

@@ -1,6 +1,6 @@
 """The cron dialects, compared with the real crons of Debian 12 and 13 and with cronie.
 
-Cron logs what it rejects and runs `@reboot` lines when it starts, so only one test waits for a minute.
+Cron logs what it rejects and runs `@reboot` lines when it starts, so only a few tests wait for a minute.
 """
 
 import os
@@ -15,10 +15,12 @@ from pathlib import Path
 import pytest
 
 from leader.base.clock import wall_ms
+from leader.base.durations import DAY_S
 from leader.cli.crontabs import doctor_host
 from leader.cron.acceptance import link_problem
 from leader.cron.crontab_file import load_crontab
 from leader.cron.detection import detect_cron
+from leader.cron.dialects import parse_schedule
 from leader.cron.execution.job_context import cron_environment
 from leader.cron.execution.manual_run import split_command
 from leader.cron.job_lines import read_job_lines
@@ -90,6 +92,16 @@ class RealCron:
         mention = re.compile(rf"[/*(]{re.escape(name)}\)")
         return any(name in line and mention.search(line) and REJECTION.search(line) for line in self.log)
 
+    def wait_for_end_of_jobs(self) -> None:
+        """Wait until all jobs of the current minute have ended."""
+        daemon = self.node.shown(self.unit, "MainPID")
+        until(lambda: not self.node.succeeds(f"pgrep --parent {daemon}"), "all jobs end", TIMEOUT_S)
+
+    def schedule_advice(self, schedule: str) -> str:
+        """Return the doctor's remedies for a guarded line's schedule."""
+        found = check_text("/etc/cron.d/jobs", f"{schedule} root leader once a -- true\n", (), self.host())
+        return " ".join(each.remedy for each in found if each.code in ("crontab-never", "crontab-schedule"))
+
     def output(self, name: str) -> str:
         """Wait for the file that a job moves into the shared directory, and return its text."""
         file = self.node.shared / name
@@ -156,6 +168,46 @@ def test_doctor_reports_exactly_the_syntax_that_cron_rejects(cron: RealCron) -> 
     ]
     assert not wrong, "\n".join(wrong)
     assert len(rejected) > len(files) // 4
+
+
+def test_range_that_ends_on_day_zero_never_runs_and_is_reported(cron: RealCron) -> None:
+    """Each range is meant to cover the whole week, so today's weekday does not matter."""
+    for days in ("mon-sun", "1-0", "1-7"):
+        cron.write(f"/etc/cron.d/{days}", f"* * * * {days} root echo ran {save_as(days)}\n")
+    cron.start()
+    assert cron.output("1-7") == "ran\n"
+    assert cron.schedule_advice("* * * * 1-7") == ""
+    cron.wait_for_end_of_jobs()
+    for days in ("mon-sun", "1-0"):
+        assert not (cron.node.shared / days).exists()
+        assert not cron.rejects(days)
+        assert f"{days} as 1-7" in cron.schedule_advice(f"* * * * {days}")
+
+
+@pytest.mark.parametrize("cron", ["cronie"], indirect=True)
+def test_weekdays_of_a_range_and_its_warning_match_cronie(cron: RealCron) -> None:
+    """cronnext has the daemon's parser, and is asked about each day of one week."""
+    sunday_s = 3 * DAY_S  # 4 January 1970
+    expected = {
+        "sat-sun": (set(), "sat-sun as 6-7"),
+        "mon-sun": (set(), "mon-sun as 1-7"),
+        "6-0": (set(), "6-0 as 6-7"),
+        "wed,sat-sun": ({3}, "sat-sun as 6-7"),
+        "6-7": ({6, 0}, ""),
+    }
+    for days, (weekdays, advice) in expected.items():
+        schedule = f"0 6 * * {days}"
+        cron.write("/var/lib/weekly", f"{schedule} true\n")
+        listing = cron.node.do(
+            f"for day in 0 1 2 3 4 5 6; do start=$(({sunday_s} + day * {DAY_S})); "
+            f"TZ=UTC cronnext -t $start -q $((start + {DAY_S})) /var/lib/weekly; done; true"
+        )
+        started = {(int(at_s) - sunday_s) // DAY_S for at_s in re.findall(r"next: (\d+)", listing)}
+        parsed = parse_schedule(schedule, detect_cron(cron.root))
+        assert parsed is not None
+        assert started == parsed.days_of_week == weekdays, (days, listing)
+        remedy = cron.schedule_advice(schedule)
+        assert advice in remedy if advice else not remedy
 
 
 def test_link_rules_match_cron(cron: RealCron) -> None:
@@ -253,6 +305,5 @@ def test_late_user_and_changed_files_are_reported_if_cron_ignores_them(cron: Rea
     ignored = {"fixed", "untouched"} if is_reported("untouched") else {"fixed"}
     for name in {"touched", "untouched", "linked", "spooled"} - ignored:
         assert cron.output(name) == "ran\n"
-    daemon = cron.node.shown(cron.unit, "MainPID")
-    until(lambda: not cron.node.succeeds(f"pgrep --parent {daemon}"), "all jobs of the minute end", TIMEOUT_S)
+    cron.wait_for_end_of_jobs()
     assert not [name for name in ignored if (cron.node.shared / name).exists()]

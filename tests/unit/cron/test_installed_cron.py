@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.cron.detection import detect_cron
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD, CronDialect, parse_schedule
+from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD, CronDialect
 from leader.cron.execution.job_context import cron_environment
 from leader.cron.job_lines import read_job_lines
 from leader.cron.syntax import parse_crontab
@@ -142,12 +142,3 @@ def test_manual_run_gets_pam_variables_only_where_cron_uses_pam(
         (line,) = read_job_lines(file, JobStatus("report"))
         environment = cron_environment(replace(line, cron=cron), pwd.getpwnam(user))
     assert ("PROXY" in environment) == uses_pam
-
-
-@pytest.mark.parametrize(("days", "expected"), [("sat-sun", {6, 0}), ("fri-mon", set())])
-def test_current_cronie_accepts_reversed_day_ranges(tmp_path: Path, days: str, expected: set[int]) -> None:
-    """Only a range that ends on Sunday matches any day."""
-    cron = detect_cron(install(tmp_path, {"usr/sbin/crond": "\0cronie 1.7.2\0"}))
-    schedule = parse_schedule(f"0 6 * * {days}", cron)
-    assert schedule is not None
-    assert schedule.days_of_week == expected
