@@ -19,7 +19,12 @@ URL_ESCAPE = re.compile(r"(?:(?!\s#)[^%])*[^%\s](%(?:\d[\dA-Fa-f]|[A-F]{2}|[A-Fa
 
 def scheduler_warnings(crontab: ParsedCrontab) -> list[DoctorFinding]:
     """Return the doctor's warnings, and those for a crontab from supercronic, in the order of the lines."""
-    problems = [problem for problem in find_problems(crontab) if problem.severity is WARNING]
+    # A missing program is a warning of `doctor --offline`. Otherwise it is a note, to keep the exit code.
+    problems = [
+        problem
+        for problem in find_problems(crontab)
+        if problem.severity is WARNING or problem.code == "crontab-program-missing"
+    ]
     for entry in crontab.crontab.entries:
         problems += (*check_url_escape(entry), *check_steps(entry), *check_day_fields(entry))
     problems += check_trailing_zone(crontab)

@@ -188,6 +188,7 @@ def warnings_of(directory: Path, text: str) -> list[str]:
         ("0 */36 * * * ./sync", "*/36 exceeds"),
         ("0 4 */10 * sun ./sync", "both */10 and sun"),
         ("CRON_TZ=Asia/Tokyo", "no job follows"),
+        ("0 4 * * * /not/copied/yet", "no executable file /not/copied/yet"),
     ],
 )
 def test_line_that_means_something_else_gets_a_warning_and_is_accepted(tmp_path, line, cause):
@@ -204,6 +205,7 @@ def test_line_that_means_something_else_gets_a_warning_and_is_accepted(tmp_path,
         "0 4 * * * ./mail root%Dear root",
         "*/60 */24 * * * ./sync",
         "0 4 */10 * * ./sync",
+        "0 4 * * * /bin/true",
         "0 4 1-31/10 * sun ./sync",
         "CRON_TZ=Asia/Tokyo\n@daily ./sync",
     ],
