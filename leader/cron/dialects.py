@@ -50,6 +50,9 @@ class CronDialect:
     allows_empty_values: bool = True
     allows_empty_commands: bool = False
     supports_time_zone: bool = True
+    """Whether `CRON_TZ=` moves the schedules below it."""
+    schedules_ignore_tz: bool = False
+    """Whether `TZ=` is known to move no schedule. Debian 13's systemd-cron treats it like `CRON_TZ=`."""
     supports_random: bool = False
     """Whether `0~59` means a random minute, chosen at startup."""
     ignores_field_suffix: bool = False
@@ -113,6 +116,7 @@ DEBIAN = CronDialect(
     allows_empty_values=False,
     allows_empty_commands=True,
     supports_time_zone=False,
+    schedules_ignore_tz=True,
     ignores_field_suffix=True,
     escaped_characters="%\\",
     catches_up_summer_time=True,
@@ -133,6 +137,7 @@ CRONIE = CronDialect(
     "cronie",
     files=re.compile(r"(?![.#]).*(?<!~)(?<!\.rpmsave)(?<!\.rpmorig)(?<!\.rpmnew)"),
     forbidden_mode=0o7133,
+    schedules_ignore_tz=True,
     supports_random=True,
     # New in 1.7, but distributions backport features. Without it, such a line fails and is rightly missed.
     supports_mail_option=True,
@@ -151,6 +156,7 @@ BUSYBOX = CronDialect(
     percent_ends_command=False,
     supports_variables=False,
     supports_time_zone=False,
+    schedules_ignore_tz=True,
     wraps_ranges=True,
     starts_overlapping_runs=False,
     has_spool_option=True,
@@ -167,6 +173,7 @@ LEADER_CRON = CronDialect(
     needs_final_newline=False,
     spools=(),
     pam_services=(),
+    schedules_ignore_tz=True,
     has_strict_fields=True,
     rejects_reversed_ranges=True,
     guards_every_line=True,

@@ -22,6 +22,7 @@ from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, CrontabLi
 from leader.cron.syntax import ONCE_SHELL
 from leader.doctor.cron_problem import (
     CRITICAL,
+    INFO,
     USUAL_PATH,
     WARNING,
     CrontabProblem,
@@ -65,6 +66,20 @@ def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             yield CrontabProblem(
                 WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", impact, remedy
             )
+
+
+def check_tz_variable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a `TZ=` above jobs that no `CRON_TZ` schedules. It is a note, since the commands may need it."""
+    cron = crontab.host.cron
+    entries = (line.entry for line in crontab.checked_lines if cron.schedules_ignore_tz)
+    zones = {entry.settings.get("TZ") for entry in entries if entry.schedule and not entry.zone_name(cron)}
+    for setting in crontab.crontab.settings:
+        if setting.name == "TZ" and setting.value and setting.value in zones:
+            summary = "TZ does not move the schedules below it"
+            impact = f"{cron.name} starts those jobs by its own time zone"
+            change = f"add CRON_TZ={setting.value}" if cron.supports_time_zone else "convert them to cron's"
+            remedy = f"if the times are meant in the zone of this TZ, {change}"
+            yield CrontabProblem(INFO, "crontab-zone-ignored", setting.number, summary, impact, remedy)
 
 
 def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -265,6 +280,7 @@ def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 RULES = (
     check_socket,
     check_variables,
+    check_tz_variable,
     check_variables_without_shell,
     check_once_variables,
     check_inherited_parents,

@@ -210,6 +210,25 @@ def test_weekdays_of_a_range_and_its_warning_match_cronie(cron: RealCron) -> Non
         assert advice in remedy if advice else not remedy
 
 
+def test_tz_moves_no_schedule_and_gets_a_note(cron: RealCron) -> None:
+    """The crontab's zone is twelve hours ahead of cron's. Each line has two hours, in case one ends."""
+    cron.write(f"/etc/systemd/system/{cron.unit}.service.d/zone.conf", "[Service]\nEnvironment=TZ=UTC0\n")
+    cron.node.do("systemctl daemon-reload")
+    hour = int(cron.node.do("date --utc +%H"))
+    text = "TZ=NZST-12\n" + "".join(
+        f"* {first % 24},{(first + 1) % 24} * * * root date +\\%Z {save_as(name)}; leader is-leader\n"
+        for name, first in (("unmoved", hour), ("moved", hour + 12))
+    )
+    cron.write("/etc/cron.d/zone", text)
+    cron.start()
+    assert cron.output("unmoved") == "NZST\n"
+    cron.wait_for_end_of_jobs()
+    assert not (cron.node.shared / "moved").exists()
+    assert "crontab-zone-ignored" in {
+        each.code for each in check_text("/etc/cron.d/zone", text, (), cron.host())
+    }
+
+
 def test_link_rules_match_cron(cron: RealCron) -> None:
     """Each file is either logged as rejected, or its job runs."""
     links = {

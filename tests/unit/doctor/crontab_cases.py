@@ -156,7 +156,9 @@ CASES = [
         "election", EVERY + "leader run -- job\n", EVERY + "leader run batch -- job\n", elections=("batch",)
     ),
     Case(
-        "zone-ignored", "CRON_TZ=UTC\n@daily leader once a -- job\n", "TZ=UTC\n@daily leader once a -- job\n"
+        "zone-ignored",
+        "CRON_TZ=UTC\n@daily leader once a -- job\n",
+        "MY_TZ=UTC\n@daily leader once a -- job\n",
     ),
     Case("no-newline", EVERY + "leader is-leader && job", EVERY + "leader is-leader && job\n"),
     Case(

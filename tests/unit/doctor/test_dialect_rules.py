@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from leader.cron.crontab_file import load_crontab
-from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
+from leader.cron.dialects import ANACRON, BUSYBOX, CRONIE, DEBIAN, LEADER_CRON, OTHER, SYSTEMD, CronDialect
 from leader.cron.inventory_lines import to_schedule
 from leader.doctor import DoctorFinding, FindingSeverity
 from tests.support.doctor import check_text
@@ -71,3 +71,41 @@ def test_cron_tz_schedule_is_not_adjusted_for_summer_time() -> None:
     text = f"30 2 * * * root {GUARDED}\nCRON_TZ=Europe/Paris\n30 2 * * * root {GUARDED}\n"
     lines = load_crontab(SYSTEM, text, replace(HOST, cron=CRONIE)).lines
     assert [to_schedule(line.entry, CRONIE).adjusts_for_dst for line in lines] == [True, False]
+
+
+ROME, MORNING_JOB = "TZ=Europe/Rome\n", f"0 9 * * * {GUARDED}\n"
+
+
+def zone_findings(text: str, cron: CronDialect) -> list[DoctorFinding]:
+    """Return the findings about an ignored time zone in a user's crontab."""
+    found = check_text(USER, text, (), replace(HOST, cron=cron))
+    return [finding for finding in found if finding.code == "crontab-zone-ignored"]
+
+
+@pytest.mark.parametrize("cron", [DEBIAN, CRONIE, BUSYBOX, LEADER_CRON], ids=lambda cron: cron.name)
+def test_tz_above_jobs_gets_one_note(cron: CronDialect) -> None:
+    """It recommends CRON_TZ only to the crons that support it."""
+    (note,) = zone_findings(ROME + MORNING_JOB * 2, cron)
+    assert (note.severity, note.what.startswith(f"{USER}:1: ")) == (FindingSeverity.INFO, True)
+    assert ("CRON_TZ=Europe/Rome" in note.remedy) == (cron in (CRONIE, LEADER_CRON))
+
+
+@pytest.mark.parametrize("cron", [SYSTEMD, ANACRON, OTHER], ids=lambda cron: cron.name)
+def test_tz_gets_no_note_where_it_may_move_the_schedule(cron: CronDialect) -> None:
+    """Debian 13's systemd-cron schedules by it, and nothing is known of the others."""
+    assert zone_findings(ROME + MORNING_JOB, cron) == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{ROME}CRON_TZ=Europe/Rome\n{MORNING_JOB}",
+        MORNING_JOB + ROME,
+        f"{ROME}@reboot leader run -- job\n",
+        f'TZ=""\n{MORNING_JOB}',
+    ],
+    ids=["with CRON_TZ", "below the jobs", "no schedule", "empty"],
+)
+def test_tz_that_misleads_about_no_schedule_gets_no_note(text: str) -> None:
+    """The first case follows the note's advice."""
+    assert zone_findings(text, CRONIE) == []
