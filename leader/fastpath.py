@@ -286,16 +286,13 @@ SERVICE_CONFIG = "/etc/leader/leader.toml"
 SET_UP = "set up this machine with sudo leader setup"
 DEFAULT_SOCKET_SUFFIX = "/leader/leader.sock"
 """Suffix of the default socket paths."""
+PERMISSION_ADVICE = "check the permissions of its directory and [api] socket_mode"
 ERROR_MESSAGES = (
     (FileNotFoundError, NO_SOCKET),
     (NotADirectoryError, NO_SOCKET),
     (
         ConnectionRefusedError,
         "no agent listens at {path}: start `leader agent`, or name its socket with --socket or LEADER_SOCKET",
-    ),
-    (
-        PermissionError,
-        "this user may not open {path}: check the permissions of its directory and [api] socket_mode",
     ),
     (
         TimeoutError,
@@ -383,6 +380,11 @@ def describe_socket_error(
     `units` are the systemd unit files to look for before suggesting `systemctl start`, and `config` is the
     file that the unit requires.
     """
+    if isinstance(error, PermissionError):
+        from leader.base.selinux import is_selinux_enforcing  # noqa: PLC0415 - kept off the hot path
+
+        selinux = ", and look in the audit log for a denial by SELinux" if is_selinux_enforcing() else ""
+        return f"this user may not open {path}: {PERMISSION_ADVICE}{selinux}"
     for kind, message in ERROR_MESSAGES:
         if isinstance(error, kind):
             if path.endswith(DEFAULT_SOCKET_SUFFIX) and any(map(may_exist, units)):

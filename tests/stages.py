@@ -135,6 +135,7 @@ PROCESS = [
     "integration/test_links.py",
     "integration/test_route_permissions.py",
     "integration/test_run_log_users.py",
+    "integration/test_selinux.py",
     "integration/test_slow_lookups.py",
     "integration/test_socket_rights.py",
     "packaging/test_catch_up_service.py",

@@ -21,6 +21,7 @@ from leader.base.clock import wall_ms
 from leader.base.durations import MILLISECOND_NS
 from leader.base.paths import choose_client_socket, may_exist
 from leader.base.plurals import format_count
+from leader.base.selinux import is_selinux_enforcing
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client
 from leader.cli.crontab_files import find_crontabs
@@ -432,6 +433,7 @@ def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -
             for probe in results
             if probe.problem and probe.problem.kind is RedisProblemKind.NAME_NOT_FOUND
         ],
+        is_selinux_enforcing=is_selinux_enforcing(),
     )
 
 

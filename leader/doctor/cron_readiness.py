@@ -11,15 +11,21 @@ REMEDIES = {
     CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",
     CronReadiness.NO_DAEMON: "start cron on {node}",
     CronReadiness.NO_COMMAND: "install leader again on {node}, and restart its agent",
-    CronReadiness.SILENT: "on {node}, read cron's log, check for an expired account, and restart cron",
+    CronReadiness.SILENT: "on {node}, read cron's log, check for {causes}, and restart cron",
 }
 
 
-def check_cron_readiness(entries: Iterable[NodeRegistryEntry]) -> Iterator[DoctorFinding]:
-    """Report live nodes that cannot run the cluster's cron jobs, for example because cron is stopped."""
+def check_cron_readiness(
+    entries: Iterable[NodeRegistryEntry], *, is_selinux_enforcing: bool = False
+) -> Iterator[DoctorFinding]:
+    """Report live nodes that cannot run the cluster's cron jobs, for example because cron is stopped.
+
+    SELinux's state is known only for this machine, but the other nodes are usually set up alike.
+    """
+    causes = "a denial by SELinux or an expired account" if is_selinux_enforcing else "an expired account"
     for entry in entries:
         for fault in cron_faults(entry.node, entry.readiness or {}):
-            remedy = REMEDIES[fault.state].format(node=fault.node)
+            remedy = REMEDIES[fault.state].format(node=fault.node, causes=causes)
             if fault.blocker is not None:
                 yield DoctorFinding(
                     FindingSeverity.CRITICAL,

@@ -42,6 +42,7 @@ class ClusterDiagnosticData:
     """Other clusters with live nodes on the same Redis servers."""
     unresolved: Collection[str] = ()
     """The addresses in this node's list whose host name does not resolve."""
+    is_selinux_enforcing: bool = False
 
     def latest(self) -> dict[str, ObservedNodeRegistryEntry]:
         """Return the most recent status that each node has registered in Redis."""
@@ -101,7 +102,8 @@ def nodes_without_election(facts: ClusterDiagnosticData) -> dict[str, list[str]]
 def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
     """Return the problems found among the cluster's nodes, such as mismatched settings or clock skew."""
     findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
-    findings += check_cron_readiness(observation.entry for observation in live.values())
+    entries = (observation.entry for observation in live.values())
+    findings += check_cron_readiness(entries, is_selinux_enforcing=facts.is_selinux_enforcing)
     for node, observation in facts.latest().items():
         findings += _duplicate_names(node, facts)
         if node == facts.node:

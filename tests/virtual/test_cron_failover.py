@@ -75,6 +75,19 @@ def test_hung_cron_loses_no_once_run(cluster):
     assert starts(cluster, "sync") == ["02:01 b", "02:02 b", "02:03 b", "02:04 b", "02:05 a"]
 
 
+def test_advice_for_a_silent_cron_names_selinux_only_if_it_enforces(cluster, tmp_path, monkeypatch):
+    """A cron whose lines SELinux denies looks like a hung one."""
+    monkeypatch.setattr("leader.base.selinux.ENFORCE_FILE", tmp_path / "enforce")
+    a, _ = start_ranked(cluster, TWO_NODES)
+    a.cron.hang()
+    cluster.wait_until("02:01:30")
+    for state in "01":
+        (tmp_path / "enforce").write_text(state)
+        found = json_output(a, "doctor")["findings"]
+        (remedy,) = (finding["remedy"] for finding in found if finding["code"] == "node-cron-not-ready")
+        assert ("SELinux" in remedy, "expired account" in remedy) == (state == "1", True)
+
+
 @pytest.mark.slow
 def test_second_hung_cron_causes_no_handover_for_ten_minutes(cluster):
     """The cause of the silence may be the same on every node."""
