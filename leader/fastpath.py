@@ -13,7 +13,7 @@ from _socket import SO_SNDTIMEO, SOL_SOCKET
 from os import environ
 
 from leader.base.clock import now_ns
-from leader.base.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, may_exist
+from leader.base.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, is_selinux_enforcing, may_exist
 
 SECOND_NS, MILLISECOND_NS = 10**9, 10**6
 """Copies from `base/durations.py`, which would be one more module to load."""
@@ -381,8 +381,6 @@ def describe_socket_error(
     file that the unit requires.
     """
     if isinstance(error, PermissionError):
-        from leader.base.selinux import is_selinux_enforcing  # noqa: PLC0415 - kept off the hot path
-
         selinux = ", and look in the audit log for a denial by SELinux" if is_selinux_enforcing() else ""
         return f"this user may not open {path}: {PERMISSION_ADVICE}{selinux}"
     for kind, message in ERROR_MESSAGES:

@@ -18,6 +18,7 @@ SYSTEM_RUNTIME_DIR = "/run/leader"
 SYSTEM_STATE_DIR = "/var/lib/leader"
 SYSTEMD_RUNTIME = "/run/systemd/system"
 """This directory exists while systemd runs. Source: sd_booted(3)."""
+SELINUX_ENFORCE_FILE = "/sys/fs/selinux/enforce"
 MAX_SOCKET_PATH_BYTES = 107
 """The length limit of a Unix socket path. Source: unix(7), sun_path."""
 
@@ -160,3 +161,14 @@ def _check_length(path: str) -> str:
 def has_systemd() -> bool:
     """Return whether systemd runs."""
     return os.path.exists(SYSTEMD_RUNTIME)
+
+
+def is_selinux_enforcing() -> bool:
+    """Return whether SELinux may deny an access. It does not if it is off or permissive."""
+    try:
+        with open(SELINUX_ENFORCE_FILE, "rb") as file:
+            return file.read(1) == b"1"
+    except PermissionError:
+        return True  # the file's mode lets everyone read it, but a policy may hide it from a cron job
+    except OSError:
+        return False

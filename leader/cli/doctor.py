@@ -19,9 +19,8 @@ from leader.api.job_control import fetch_annotations, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.base.clock import wall_ms
 from leader.base.durations import MILLISECOND_NS
-from leader.base.paths import choose_client_socket, may_exist
+from leader.base.paths import choose_client_socket, is_selinux_enforcing, may_exist
 from leader.base.plurals import format_count
-from leader.base.selinux import is_selinux_enforcing
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client
 from leader.cli.crontab_files import find_crontabs

@@ -186,7 +186,7 @@ def test_range_that_ends_on_day_zero_never_runs_and_is_reported(cron: RealCron) 
 
 @pytest.mark.parametrize("cron", ["cronie"], indirect=True)
 def test_weekdays_of_a_range_and_its_warning_match_cronie(cron: RealCron) -> None:
-    """cronnext has the daemon's parser, and is asked about each day of one week."""
+    """Cronnext has the daemon's parser, and is asked about each day of one week."""
     sunday_s = 3 * DAY_S  # 4 January 1970
     expected = {
         "sat-sun": (set(), "sat-sun as 6-7"),

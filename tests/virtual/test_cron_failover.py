@@ -77,7 +77,7 @@ def test_hung_cron_loses_no_once_run(cluster):
 
 def test_advice_for_a_silent_cron_names_selinux_only_if_it_enforces(cluster, tmp_path, monkeypatch):
     """A cron whose lines SELinux denies looks like a hung one."""
-    monkeypatch.setattr("leader.base.selinux.ENFORCE_FILE", tmp_path / "enforce")
+    monkeypatch.setattr("leader.base.paths.SELINUX_ENFORCE_FILE", tmp_path / "enforce")
     a, _ = start_ranked(cluster, TWO_NODES)
     a.cron.hang()
     cluster.wait_until("02:01:30")
