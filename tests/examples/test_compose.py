@@ -39,3 +39,11 @@ def test_guides_service_gets_its_variables_unchanged(tmp_path):
 def test_dockerfile_sets_its_own_stop_signal(dockerfile):
     """An image that is built on php:apache would inherit SIGWINCH."""
     assert "\nSTOPSIGNAL SIGTERM\n" in dockerfile.rpartition("FROM ")[2]
+
+
+def test_guides_containers_have_a_restart_policy():
+    """By default, Docker restarts no container, so all jobs would stop after a reboot."""
+    commands = re.findall(r"(?m)^docker run -d .*", GUIDE)
+    assert commands
+    assert [command for command in commands if " --restart unless-stopped " not in command] == []
+    assert "\n    restart: unless-stopped\n" in block("yaml")
