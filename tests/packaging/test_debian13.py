@@ -151,8 +151,10 @@ def install_extra_packages(node: Machine, variant: Variant) -> None:
 
 def follow_quick_start(nodes: list[Machine]) -> None:
     """Set up the README's cluster and its `leader-once` job, with alerts going to a local receiver."""
+    # These machines have no network, and must keep their package lists.
+    install = INSTALL_PACKAGE.removeprefix("apt update\n")
     for node in nodes:
-        node.do(readme_script(INSTALL_PACKAGE), within_s=INSTALL_TIMEOUT_S)
+        node.do(readme_script(install), within_s=INSTALL_TIMEOUT_S)
     token = nodes[0].do(readme_script(SET_UP + PRINT_TOKEN)).splitlines()[-1]
     for count, node in enumerate(nodes[1:], start=2):
         assert f"{count} of 3 Redis servers" in pasted(node, JOIN, token)

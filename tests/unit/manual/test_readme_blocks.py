@@ -70,9 +70,17 @@ def test_manual_index_links_every_page() -> None:
     assert set(index.parent.rglob("*.md")) - linked == {index}
 
 
-def test_readme_memory_is_the_rounded_benchmark_result() -> None:
+@pytest.mark.parametrize(
+    ("phrase", "case"),
+    [
+        (r"An agent needs about (\d+) MB", "1 election, 3 instances"),
+        (r"(\d+) MB with 2,000 jobs", "a probe with 2,000 jobs and the page"),
+    ],
+    ids=["idle", "2,000 jobs"],
+)
+def test_readme_memory_is_the_rounded_benchmark_result(phrase: str, case: str) -> None:
     """A new measurement must update the README."""
-    (stated,) = re.findall(r"An agent needs about (\d+) MB", README.read_text())
-    (row,) = (row for row in load().rows if (row.case, row.who) == ("1 election, 3 instances", OWN))
+    (stated,) = re.findall(phrase, README.read_text())
+    (row,) = (row for row in load().rows if (row.case, row.who) == (case, OWN))
     (measured,) = (each.value for each in row.figures if each.name == "RSS")
     assert int(stated) == pytest.approx(measured, abs=1)
