@@ -49,6 +49,27 @@ def test_slow_run_raises_an_alert_and_continues(cluster):
     assert not backup.finished
 
 
+def test_preferred_node_takes_over_and_returns_after_a_pause(cluster):
+    """The priority alone moves nothing."""
+    (block,) = blocks("sh", "Preferring one node")
+    raise_priority, preempt = (line.partition("#")[0] for line in block.splitlines())
+    cluster.start("", TWO_NODES)
+    other, preferred = cluster.leader(), *cluster.followers()
+    preferred.output_of(raise_priority)
+    cluster.wait(minutes=2)
+    assert cluster.leader() is other
+    for machine in (other, preferred):
+        machine.output_of(preempt)
+    cluster.wait(minutes=2)
+    assert cluster.leader() is preferred
+    preferred.output_of("leader pause")
+    cluster.wait(minutes=1)
+    assert cluster.leader() is other
+    preferred.output_of("leader resume")
+    cluster.wait(minutes=2)
+    assert cluster.leader() is preferred
+
+
 def test_jobs_of_two_elections_run_on_different_nodes(cluster):
     """While web2 is away, the other node runs both."""
     section = "Spreading jobs over nodes"
