@@ -12,14 +12,18 @@ from leader.cli.main import COMMANDS
 from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
 from tests.support.node import PROJECT
-from tests.support.pages import all_pages_text, blocks
+from tests.support.pages import GUIDE, all_pages_text, blocks, blocks_of
 from tests.support.quick_start import GUARD_WITH_IS_LEADER, GUARD_WITH_ONCE
 
 MANUAL = all_pages_text()
 LAUNCHER_LINES = "* * * * *  root  leader job catch-up\n", "* * * * *  leader job catch-up\n"
 """The only documented crontab line that must run on every node, and so has no guard."""
-CONTAINER_GUIDE = (PROJECT / "leader/manual/guide/containers.md").read_text()
-CONTAINER_CRONTABS = [block for block in blocks("crontab") if block in CONTAINER_GUIDE]
+CONTAINER_CRONTABS = [
+    block.text
+    for block in blocks_of(GUIDE / "containers.md")
+    if block.language == "crontab" and block.section != "Using the host's agent"
+]
+"""The crontabs for `leader cron`."""
 QUORUM = (
     '[quorum]\ninstances = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "redis://10.0.2.11:6379"]\n'
 )

@@ -11,7 +11,6 @@ import pytest
 from tests.packaging.installed import lead, wait_until_leader
 from tests.packaging.machine import Machine
 from tests.support.pages import blocks
-from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,

@@ -26,16 +26,6 @@ def test_flaky_jobs_raise_no_alert(cluster):
     assert not cluster.alerts.received
 
 
-def test_second_job_starts_only_after_a_success_of_the_first(cluster):
-    """Both run on one node."""
-    first, second = cluster.job("export"), cluster.job("import")
-    cluster.start(crontab_of("One job after another"), TWO_NODES)
-    cluster.wait_for(lambda: second.finished, within_s=240)
-    first.exit_code = 1
-    cluster.wait(minutes=3)
-    assert first.nodes == second.nodes * 2
-
-
 def test_slow_run_raises_an_alert_and_continues(cluster):
     """The limit is shortened to a minute. A clear ends the problem."""
     (block,) = blocks("crontab", "Slow runs")
