@@ -118,7 +118,7 @@ QUORUM = (
         "generation",
         "a whole number, 1 or more",
         "1",
-        "The version of these settings. leader-quorum(1) raises it in each step of a change of the servers "
+        "The version of these settings. `leader quorum` raises it in each step of a change of the servers "
         "or the lease.",
         is_on=True,
     ),

@@ -100,8 +100,10 @@ def _unknown_key_error(key: str, election: str = "default") -> UsageError:
     near_names = get_close_matches(last_part, {name.rpartition(".")[2] for name in known}, n=1)
     candidates = [name for name in known if name.rpartition(".")[2] in near_names]
     suggestion = get_close_matches(key, candidates, n=1, cutoff=0) or get_close_matches(key, known, n=1)
-    advice = f"did you mean {suggestion[0]}?" if suggestion else "`man leader.toml` lists all keys"
-    return UsageError(f"there is no key {key}: {advice}")
+    if suggestion:
+        return UsageError(f"there is no key {key}: did you mean {suggestion[0]}?")
+    tables = ", ".join(dict.fromkeys(name.partition(".")[0] for name in known if "." in name))
+    return UsageError(f"there is no key {key}: to list the keys of a table, give its name: {tables}")
 
 
 def refuse_cluster_wide_key(key: str) -> None:

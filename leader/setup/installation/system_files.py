@@ -12,6 +12,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from leader.base.immutable import immutable
+from leader.base.paths import SELINUX_ENFORCE_FILE
 
 DATA_DIRECTORY = "share/leader"
 """Where the wheel's files are in an environment; see pyproject.toml."""
@@ -23,7 +24,7 @@ RECORD_FILE = Path("/var/lib/leader-installation.json")
 """Not in /var/lib/leader, which the service's user controls, nor in /etc/leader, which a node may empty."""
 PACKAGE_DIRECTORY = "/usr/lib/leader"
 PACKAGE_UNIT = Path("/usr/lib/systemd/system/leader.service")
-SELINUX_STATE = Path("/sys/fs/selinux/enforce")
+SELINUX_STATE = Path(SELINUX_ENFORCE_FILE)
 SHADOW_SETTING = "InaccessiblePaths=-/etc/shadow -/etc/gshadow\n"
 """SELinux does not let systemd mount over these files, so the scanner's unit would fail to start."""
 

@@ -95,7 +95,7 @@ def test_documented_example_is_accepted_as_written(key: str) -> None:
         ("elections.reports 1", "elections.reports.priority, elections.reports.preempt"),
         ("elections.a/b.priority 1", "an election's name"),
         ("jobs alice", "jobs.users, jobs.on_trouble"),
-        ("xyz 1", "man leader.toml"),
+        ("xyz 1", "give its name: node, quorum"),
     ],
 )
 def test_mistake_is_explained_without_quoting_a_command(line: str, message: str) -> None:
