@@ -10,7 +10,8 @@ Leases start at 2 s because etcd raises shorter ones to that. Goal: at most the 
 
 A hand-over is a graceful shutdown. It takes milliseconds, so the systems take turns.
 With `--release`, that release takes turns too. Both versions are then installed from wheels, which needs the
-git history. Goals: at most 1.5 times etcd's median, and 1.05 times the release's.
+git history. Goals: at most 1.5 times etcd's median, and 1.05 times the release's. The first applies only to
+three candidates: more of them compete for this machine's cores, which a real cluster's would not.
 """
 
 import argparse
@@ -224,7 +225,8 @@ def report_hand_overs(case: str, times_ms: Mapping[str, Sequence[float]], releas
     figures = list(latency_figures(own_ms))
     if ETCD in times_ms:
         ratio = median(own_ms) / median(times_ms[ETCD])
-        figures.append(Figure("ratio", ratio, "times etcd", most=MAX_RATIO_TO_ETCD))
+        max_ratio = MAX_RATIO_TO_ETCD if case == HAND_OVER.format(3) else None
+        figures.append(Figure("ratio", ratio, "times etcd", most=max_ratio))
     if release:
         pairs = list(zip(own_ms, times_ms[RELEASE], strict=True))
         figures += ratio_figures(pairs, median, f"times version {VERSIONS[release]}", MAX_RATIO_TO_RELEASE)

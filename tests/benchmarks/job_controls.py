@@ -6,8 +6,11 @@ Two agents have 2,000 lines, and each leads one election. Every job has a ticket
 lock reads them all. In each case, 200 real guards wait until the running jobs in their way end together.
 The guards are called in batches of 20, since the servers share their cores. `--batch 200` calls all at once.
 
-Goals: A freed lock is taken within 5 s. Each agent answers every probe within a tenth of its lease, and keeps
-its term. Needs root.
+As under systemd, each agent has a control group with its unit's `CPUWeight`, and the jobs share one with
+cron's. The case with 200 locks is then repeated with all of them in one group, as in one container.
+
+Goals, with the weight: A freed lock is taken within 5 s. Each agent answers every probe within 500 ms.
+The agents must always keep their terms. Needs root.
 """
 
 import argparse
@@ -16,7 +19,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import pairwise
@@ -31,9 +34,16 @@ from leader.base.capacity import MAX_LINES
 from leader.base.clock import now_ns
 from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_NS
 from leader.model.gap import DEFAULT_GAP_MS
+from tests.benchmarks.cpu_groups import DEFAULT_WEIGHT, agent_weight, cpu_groups
 from tests.benchmarks.meter import cpu_ns
 from tests.benchmarks.previous_release import install_checkout
-from tests.benchmarks.published import LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_LOCK, ONE_PARENT
+from tests.benchmarks.published import (
+    LOCK_ON_TWO_NODES,
+    MANY_LOCKS,
+    MANY_LOCKS_UNWEIGHTED,
+    ONE_LOCK,
+    ONE_PARENT,
+)
 from tests.benchmarks.rows import OWN, Figure, exit_code, print_progress, report_row
 from tests.e2e.released import Release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
@@ -42,10 +52,9 @@ from tests.support.inventories import inventory_of
 from tests.support.job_api import status_of
 from tests.support.polling import until
 
-MAX_START_DELAY_MS, MAX_PROBE_MS = 5000, 1000
+MAX_START_DELAY_MS, MAX_PROBE_MS = 5000, 500
 WAITERS = 200
-AGENT_NICE = -10
-"""Stands in for the service's `CPUWeight=1000`. Without it, 200 starting jobs keep the agent from the CPU."""
+JOBS_GROUP = "jobs"
 NODES = "a", "b"
 """Each node is the only candidate of the election with its name."""
 WAIT_S, PROBE_INTERVAL_S, EXIT_TIMEOUT_S = 4, 0.1, 120
@@ -100,6 +109,7 @@ CASES = (
     ),
     Case(ONE_PARENT, [PARENT], [Job(f"child{n}", "a", "LEADER_NEEDS=parent") for n in range(WAITERS)]),
 )
+UNWEIGHTED_CASE = next(case for case in CASES if case.name == MANY_LOCKS)._replace(name=MANY_LOCKS_UNWEIGHTED)
 
 
 def main() -> int:
@@ -107,15 +117,27 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--batch", type=int, default=20, help="how many guards are called at once")
     options = parser.parse_args()
-    with short_directory() as directory, full_cluster(install_checkout(directory)) as cluster:
-        for case in CASES:
-            measure_case(cluster, case, options.batch)
+    weights = dict.fromkeys(NODES, agent_weight()) | {JOBS_GROUP: DEFAULT_WEIGHT}
+    with short_directory() as directory, cpu_groups(weights) as prefixes:
+        version, in_jobs_group = install_checkout(directory), prefixes[JOBS_GROUP]
+        for cases, agent_prefixes in (
+            (CASES, prefixes),
+            ((UNWEIGHTED_CASE,), dict.fromkeys(NODES, in_jobs_group)),
+        ):
+            with full_cluster(version, agent_prefixes, in_jobs_group) as cluster:
+                for case in cases:
+                    measure_case(cluster, case, options.batch)
     return exit_code()
 
 
 @contextmanager
-def full_cluster(version: Release) -> Iterator[Cluster]:
-    """Start the agents with the max number of lines, and give the jobs a past run."""
+def full_cluster(
+    version: Release, agent_prefixes: Mapping[str, tuple[str, ...]], job_prefix: tuple[str, ...]
+) -> Iterator[Cluster]:
+    """Start the agents with the max number of lines, and give the jobs a past run.
+
+    The command prefixes put each node's agent, and later its guards, into their control groups.
+    """
     jobs = [job for case in CASES for job in (*case.blockers, *case.waiters)]
     jobs += [Job(f"other{n}", "a") for n in range(MAX_LINES - len(jobs))]
     schedule = f"0 {(time.localtime().tm_hour + 12) % 24} * * *"  # never due during the benchmark
@@ -129,8 +151,11 @@ def full_cluster(version: Release) -> Iterator[Cluster]:
             node = cluster.add(name, Settings(quorum.urls, "10s", priorities))
             node.program = version.command
             install_crontab(node, f"SHELL={node.program[0]}-once\n{lines}")
-            node.start()
-            os.setpriority(os.PRIO_PROCESS, node.pid, AGENT_NICE)
+            node.command_prefix = agent_prefixes[name]
+            node.start(wait=False)
+            os.setpriority(os.PRIO_PROCESS, node.pid, os.nice(0))  # undoes the priority of the tests' agents
+            node.command_prefix = job_prefix
+            until(node.answers, f"the agent of {name} answers")
         for name in NODES:
             assert len(inventory_of(cluster.wait_for_leader(name))["lines"]) == MAX_LINES
         jobs.remove(PARENT)  # after a success, its children would not wait
@@ -166,10 +191,11 @@ def measure_case(cluster: Cluster, case: Case, batch_size: int) -> None:
         delays_ms = start_delays_ms(case, {job: read_times(guard) for job, guard in guards.items()})
     assert min(delays_ms) > 0, "a job has started before its turn"
     assert [term_of(node, node.name) for node in nodes] == terms
+    has_goals = case is not UNWEIGHTED_CASE
     figures = (
         Figure("p50", median(delays_ms), "ms"),
-        Figure("worst", max(delays_ms), "ms", most=MAX_START_DELAY_MS),
-        Figure("slowest probe", max(probes_ms), "ms", most=MAX_PROBE_MS),
+        Figure("worst", max(delays_ms), "ms", most=MAX_START_DELAY_MS if has_goals else None),
+        Figure("slowest probe", max(probes_ms), "ms", most=MAX_PROBE_MS if has_goals else None),
         Figure("CPU while waiting", cpu_percent, "%"),
     )
     report_row(case.name, OWN, figures, f"{len(delays_ms)} starts, each from the end of the awaited command")
@@ -192,7 +218,7 @@ def start_guard(cluster: Cluster, job: Job, stdin: int) -> subprocess.Popen:
     """Call a line as cron does. The guard is killed when the cluster stops."""
     node = cluster.nodes[job.node]
     return subprocess.Popen(
-        [f"{node.program[0]}-once", "-c", job.command(cluster)],
+        [*node.command_prefix, f"{node.program[0]}-once", "-c", job.command(cluster)],
         env=node.base_environment(),
         stdin=stdin,
         stdout=subprocess.PIPE,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from tests.benchmarks.published import COMPARISONS, OTHER_NODE, OTHERS, SAME_NODE, PublishedRow
+from tests.benchmarks.published import COMPARISONS, METHODS, OTHER_NODE, OTHERS, SAME_NODE, PublishedRow
 from tests.benchmarks.rows import OWN, Figure, Row, number
 from tests.benchmarks.runs import Run
 
@@ -13,7 +13,8 @@ TEMPLATE = """\
 etcd-client, nftables and apache2-utils. All figures are in `data/`. The guide counts
 [missed and repeated runs](../../leader/manual/guide/measurements.md), and
 [FAULT_RUNS.md](FAULT_RUNS.md) has the longer runs under faults. Unless a row says otherwise, times are
-medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
+medians, memory is resident size, and CPU is a share of one core. A sample size is a count of
+repetitions, or the time for which a row was observed.
 
 ![Bar charts of the main comparisons](results.svg)
 
@@ -45,6 +46,8 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 {others}
 
+- In the rows with waiting jobs, each agent has its unit's `CPUWeight` against the jobs. Without a weight,
+  they share one control group, as in a container. Both nodes' jobs run on the same two cores.
 - The four kinds of stress run together for 15 minutes, each at leases of 1, 2, 5 and 10 s. Their 48 agents
   and 48 servers compete for the same cores, so the shortest lease depends on the machine.
 - Most commands load typer, of which the packages contain an older version than pip installs. The guards
@@ -66,7 +69,7 @@ def _table(
     entries: Sequence[PublishedRow], runs: Sequence[Run], rows: Sequence[Row], *, with_peers: bool
 ) -> Iterator[str]:
     steps = {run.step for run in runs}
-    columns = ["Measurement", *([OWN, "Others"] if with_peers else ["Result"]), "Goal"]
+    columns = ["Measurement", *([OWN, "Others"] if with_peers else ["Result"]), "Goal", "Lease", "Samples"]
     yield _line(columns)
     yield _line(["---"] * len(columns))
     for entry in entries:
@@ -76,7 +79,14 @@ def _table(
             continue
         peers = "; ".join(f"{row.who}: {_values(entry, row)}" for row in matches if row is not own)
         goals = "; ".join(_goal(figure) for figure in _figures(entry, own) if figure.reached is not None)
-        yield _line([entry.label, _values(entry, own), *([peers] if with_peers else []), goals])
+        result = _values(entry, own) + (f" ({entry.remark})" if entry.remark else "")
+        method = METHODS[entry.step].lease, _samples(entry, own)
+        yield _line([entry.label, result, *([peers] if with_peers else []), goals, *method])
+
+
+def _samples(entry: PublishedRow, row: Row) -> str:
+    recorded = (number(figure.value) for figure in row.figures if figure.name == "of")
+    return next(recorded, entry.samples or METHODS[entry.step].samples)
 
 
 def _line(cells: Sequence[str]) -> str:

@@ -105,7 +105,7 @@ PLAN: tuple[Group, ...] = (
     (Step("jobs", "", (), ("--times", "5"), 0.7, 0.5),),
     (Step("run_log", "", (), ("--quick",), 20.0, 2.5),),
     (Step("screens", "", (), ("--quick",), 16.0, 6.0),),
-    (Step("job_controls", "", (), (), 3.0, 3.0),),
+    (Step("job_controls", "", (), (), 4.0, 4.0),),
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
     (Step("ticks", "", (), ("--clusters", "3", "--fault", "killed for 20 s"), 18.0, 3.5),),

@@ -1,6 +1,7 @@
 """The rows of RESULTS.md: their labels, and the recorded figures that each one shows."""
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from tests.benchmarks import stable
 
@@ -13,6 +14,53 @@ class PublishedRow:
     step: str
     case: str
     figures: tuple[str, ...] = ("",)
+    samples: str = ""
+    """The sample size, if it is neither recorded nor the step's usual one."""
+    remark: str = ""
+    """What a reader must know to judge the result."""
+
+
+class StepMethod(NamedTuple):
+    """The lease of a step's agents, and its sample size unless a row records its own."""
+
+    lease: str
+    samples: str = ""
+
+
+_IDLE = StepMethod("10 s", "3 processes, 60 s")
+METHODS = {
+    "failover-lease-2-s": StepMethod("2 s"),
+    "failover-lease-10-s": StepMethod("10 s"),
+    "failover-among-3": StepMethod("2 s"),
+    "failover-among-20": StepMethod("2 s"),
+    "recovery": StepMethod("2 s"),
+    "service-restart": StepMethod("10 s"),
+    "is-leader": StepMethod("10 s"),
+    "footprint-3-instances": _IDLE,
+    "footprint-7-instances": _IDLE,
+    "footprint-100-elections": _IDLE,
+    "footprint-500-lines": _IDLE,
+    "footprint-full-history": _IDLE,
+    "job-cost": StepMethod("10 s", "9 rounds of 20"),
+    "once": StepMethod("10 s", "100"),
+    "package": StepMethod("10 s", "15 rounds of 7"),
+    "ticks": StepMethod("10 s", "15 for each fault"),
+    "container-cron": StepMethod("10 s", "2 bursts"),
+    "container-log": StepMethod("10 s", "7"),
+    "deadline": StepMethod("2 s", "50"),
+    "faults": StepMethod("2 s", "20 s"),
+    "load-cores-busy": StepMethod("1, 2, 5 and 10 s", "4 clusters each, 15 min"),
+    "scale-100-and-300-nodes": StepMethod("10 s", "40 s"),
+    "served": StepMethod("10 s", "60 s"),
+    "output": StepMethod("5 s", "9"),
+    "run-log": StepMethod("4 s", "1"),
+    "screens": StepMethod("10 s", "120 s"),
+    "job-controls": StepMethod("10 s", "200 starts"),
+    "jobs": StepMethod("10 s", "21"),
+    "commands": StepMethod("10 s"),
+    "status": StepMethod("no election runs", "15"),
+    "probes": StepMethod("10 s", "20,000"),
+}
 
 
 LATENCY, MEDIAN, RESOURCES = ("p50", "p99", "ratio"), ("p50", "ratio"), ("RSS", "CPU")
@@ -33,6 +81,7 @@ DAEMON_CRASH, SAME_NODE, OTHER_NODE = "crash of a daemon", "same node", "other n
 ONE_LOCK = "200 wait for one lock"
 LOCK_ON_TWO_NODES = "200 wait for one lock, on two nodes"
 MANY_LOCKS = "200 wait for 200 locks that another node frees together"
+MANY_LOCKS_UNWEIGHTED = f"{MANY_LOCKS}, without a CPU weight"
 ONE_PARENT = "200 wait for one parent on another node"
 ONCE_LOSSES = "Missed or repeated under `leader-once`, in faults that leave a majority"
 PLANNED_LOSSES = "Missed or repeated under `is-leader`, in planned hand-overs"
@@ -42,7 +91,13 @@ COMPARISONS = (
     PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
     PublishedRow("Failover after a crash, 10 s lease", "failover-lease-10-s", CRASH.format(10), LATENCY),
     PublishedRow("Planned hand-over, 3 nodes", "failover-among-3", HAND_OVER.format(3), LATENCY),
-    PublishedRow("Planned hand-over, 20 nodes", "failover-among-20", HAND_OVER.format(20), LATENCY),
+    PublishedRow(
+        "Planned hand-over, 20 nodes",
+        "failover-among-20",
+        HAND_OVER.format(20),
+        LATENCY,
+        remark="the 20 agents share two cores, and each bystander needs 4 to 9 ms of CPU",
+    ),
     *(
         PublishedRow(
             f"Time to a leader after {outage}, {clients} nodes",
@@ -81,11 +136,16 @@ COMPARISONS = (
 )
 OTHERS = (
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
-    PublishedRow("Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed")),
+    PublishedRow(
+        "Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed"), "1"
+    ),
     *(PublishedRow(case, "package", case, ("time",)) for case in PACKAGED_GUARDS),
     *(PublishedRow(case, "ticks", case) for case in (ONCE_LOSSES, PLANNED_LOSSES, UNREPORTED_MISSES)),
     PublishedRow(
-        "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
+        "Jobs missed or repeated, of 200 due in one second",
+        "once",
+        "of 200 jobs, not started once",
+        samples="1 burst",
     ),
     PublishedRow(
         "The same for 200 lines under `leader cron` in two replicas, and the latest start",
@@ -118,10 +178,11 @@ OTHERS = (
         "Longest renewal delay while one server hangs", "faults", "an instance hung: the latest renewal"
     ),
     PublishedRow(
-        "Shortest lease never lost under CPU, disk and network stress",
+        "Shortest lease not lost in one run under CPU, disk and network stress",
         "load-cores-busy",
         stable.CASE,
         (stable.LEASE,),
+        remark="of two runs with 0.8.0, one lost 79 leaderships at 2 s, and only 5 s held in both",
     ),
     PublishedRow(
         "Memory and CPU of an idle agent, 7 servers",
@@ -161,6 +222,7 @@ OTHERS = (
             "run-log",
             f"`leader-once` with {output}",
             ("time ratio",),
+            "100",
         )
         for output in ("no output", "1 kB of output", "170 kB of output")
     ),
@@ -175,6 +237,7 @@ OTHERS = (
         "run-log",
         "`leader job runs`, against `leader jobs`",
         ("time", "time ratio"),
+        "20",
     ),
     PublishedRow("A new node copies that log", "run-log", "a new node copies a full log", ("time",)),
     *(
@@ -192,8 +255,16 @@ OTHERS = (
             "screens",
             f"a probe with 2,000 jobs and {case}",
             ("worst",),
+            samples,
         )
-        for case in ("`leader top`", "the page")
+        for case, samples in (("`leader top`", "60 s"), ("the page", "120 s"))
+    ),
+    PublishedRow(
+        "The agent's memory in the second case",
+        "screens",
+        "a probe with 2,000 jobs and the page",
+        ("RSS",),
+        "1",
     ),
     *(
         PublishedRow(
@@ -202,7 +273,7 @@ OTHERS = (
             case,
             ("p50", "worst", "slowest probe"),
         )
-        for case in (ONE_LOCK, LOCK_ON_TWO_NODES, MANY_LOCKS, ONE_PARENT)
+        for case in (ONE_LOCK, LOCK_ON_TWO_NODES, ONE_PARENT, MANY_LOCKS, MANY_LOCKS_UNWEIGHTED)
     ),
     PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
     PublishedRow("The same in a pipe", "jobs", "500 jobs against 50, piped"),
