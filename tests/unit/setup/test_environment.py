@@ -25,7 +25,7 @@ def check_after(change: str) -> list[str]:
     ("change", "name"),
     [
         ("chown nobody top/env/lib/a.py", "a.py"),
-        ("chmod g+w top/env/lib", "lib"),
+        ("chgrp users top/env/lib; chmod g+w top/env/lib", "lib"),
         ("chmod o+w top", "top"),
         ("ln -s ../../safe top/env/link; chmod o+w safe/b.py", "b.py"),
         ("ln -s ../safe/b.py open/hop; ln -s ../../open/hop top/env/link", "open"),
