@@ -19,7 +19,7 @@ from leader.api.job_control import fetch_annotations, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.base.clock import wall_ms
 from leader.base.durations import MILLISECOND_NS
-from leader.base.paths import choose_client_socket, may_exist
+from leader.base.paths import choose_client_socket, is_selinux_enforcing, may_exist
 from leader.base.plurals import format_count
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client
@@ -432,6 +432,7 @@ def collect_cluster_facts(config: Config, results: Sequence[RedisProbeResult]) -
             for probe in results
             if probe.problem and probe.problem.kind is RedisProblemKind.NAME_NOT_FOUND
         ],
+        is_selinux_enforcing=is_selinux_enforcing(),
     )
 
 

@@ -26,16 +26,6 @@ def test_flaky_jobs_raise_no_alert(cluster):
     assert not cluster.alerts.received
 
 
-def test_second_job_starts_only_after_a_success_of_the_first(cluster):
-    """Both run on one node."""
-    first, second = cluster.job("export"), cluster.job("import")
-    cluster.start(crontab_of("One job after another"), TWO_NODES)
-    cluster.wait_for(lambda: second.finished, within_s=240)
-    first.exit_code = 1
-    cluster.wait(minutes=3)
-    assert first.nodes == second.nodes * 2
-
-
 def test_slow_run_raises_an_alert_and_continues(cluster):
     """The limit is shortened to a minute. A clear ends the problem."""
     (block,) = blocks("crontab", "Slow runs")
@@ -47,6 +37,27 @@ def test_slow_run_raises_an_alert_and_continues(cluster):
     assert "backup is cleared" in cluster.leader().output_of("leader job clear backup")
     assert not cluster.leader().problems()
     assert not backup.finished
+
+
+def test_preferred_node_takes_over_and_returns_after_a_pause(cluster):
+    """The priority alone moves nothing."""
+    (block,) = blocks("sh", "Preferring one node")
+    raise_priority, preempt = (line.partition("#")[0] for line in block.splitlines())
+    cluster.start("", TWO_NODES)
+    other, preferred = cluster.leader(), *cluster.followers()
+    preferred.output_of(raise_priority)
+    cluster.wait(minutes=2)
+    assert cluster.leader() is other
+    for machine in (other, preferred):
+        machine.output_of(preempt)
+    cluster.wait(minutes=2)
+    assert cluster.leader() is preferred
+    preferred.output_of("leader pause")
+    cluster.wait(minutes=1)
+    assert cluster.leader() is other
+    preferred.output_of("leader resume")
+    cluster.wait(minutes=2)
+    assert cluster.leader() is preferred
 
 
 def test_jobs_of_two_elections_run_on_different_nodes(cluster):

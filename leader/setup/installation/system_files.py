@@ -12,6 +12,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from leader.base.immutable import immutable
+from leader.base.paths import SELINUX_ENFORCE_FILE
 
 DATA_DIRECTORY = "share/leader"
 """Where the wheel's files are in an environment; see pyproject.toml."""
@@ -23,7 +24,7 @@ RECORD_FILE = Path("/var/lib/leader-installation.json")
 """Not in /var/lib/leader, which the service's user controls, nor in /etc/leader, which a node may empty."""
 PACKAGE_DIRECTORY = "/usr/lib/leader"
 PACKAGE_UNIT = Path("/usr/lib/systemd/system/leader.service")
-SELINUX_STATE = Path("/sys/fs/selinux/enforce")
+SELINUX_STATE = Path(SELINUX_ENFORCE_FILE)
 SHADOW_SETTING = "InaccessiblePaths=-/etc/shadow -/etc/gshadow\n"
 """SELinux does not let systemd mount over these files, so the scanner's unit would fail to start."""
 
@@ -106,6 +107,13 @@ def is_unchanged(path: Path, record: Mapping[str, str]) -> bool:
     """Return whether a file is exactly as an earlier installation wrote it."""
     checksum = read_checksum(path)
     return bool(checksum) and (checksum == record.get(str(path)) or checksum in MANUAL_CHECKSUMS)
+
+
+def is_installed_environment(environment: Path) -> bool:
+    """Return whether the service and cron run this environment, as after `--install-service`."""
+    command = Path("/usr/bin", COMMANDS[0])
+    is_linked = command.is_symlink() and command.resolve() == (environment / "bin" / command.name).resolve()
+    return is_linked and (UNIT_DIRECTORY / PACKAGE_UNIT.name).exists() and not PACKAGE_UNIT.exists()
 
 
 def change_over_command() -> str:
