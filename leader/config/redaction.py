@@ -2,7 +2,7 @@
 
 A URL can hold a password in its login or query, and a webhook's path is itself a secret. Once a URL is
 misspelled, the secret can be anywhere: in `redis://host?password=a@b`, the `b` looks like a host. So no
-function here tries to keep the harmless part of a URL.
+message tries to keep the harmless part of a URL.
 """
 
 import re
@@ -15,6 +15,7 @@ _HOST_AND_PORT = re.compile(r"[\w.-]*:\d{0,5}")
 _PART_OF_URL = re.compile(r"[@:?=]|(?<![\w./-])[\w-]++(\.[\w-]++)++/")
 """A separator of a URL, or a host name with a path, such as `hooks.example.org/TOKEN`."""
 _URL_WITH_PASSWORD = re.compile(r":.*@|password=")
+_LOGIN = re.compile(r"(?<=://)\S+(?=@)|(?<=[?&]password=)[^\s'\"]+")
 _URL_IN_SENTENCE = re.compile(r"(?<!\S)\S*(://|:\S*@|password=)(.*@)?\S*")
 """A word with a scheme or a password. It extends to the last @, because a password may contain spaces."""
 
@@ -37,6 +38,11 @@ def redact_command(command: str) -> str:
     # A quote may be the start of a password that contains a space.
     is_plain = re.fullmatch(r"[\w./+-]+", program) and not may_hold_url(program)
     return f"{program} {HIDDEN}" if is_plain else HIDDEN
+
+
+def redact_logins(command: str) -> str:
+    """Return a command with asterisks in place of the logins and `password=` options of its URLs."""
+    return _LOGIN.sub("***", command)
 
 
 def redact_urls(sentence: str) -> str:

@@ -1,8 +1,7 @@
 """TOML output for `leader config init` and `leader config show`.
 
 Once filled in, the example passes `leader config check`. The effective configuration shows each value's
-origin and can be loaded again, except that logins in URLs, and the arguments of commands with URLs, are
-redacted.
+origin and can be loaded again, except that logins in URLs are redacted.
 """
 
 import json
@@ -22,7 +21,7 @@ from leader.config.model import (
     TlsConfig,
     WatchdogConfig,
 )
-from leader.config.redaction import redact_command, redact_value
+from leader.config.redaction import redact_logins, redact_value
 
 _WIDTH = 108
 HEAD = f"""\
@@ -127,7 +126,7 @@ def _election(election: ElectionConfig) -> Mapping[str, object]:
 def _fitness(fitness: HealthCheckConfig) -> Mapping[str, object]:
     memory = fitness.max_memory_percent
     return {
-        "command": [redact_value(argument) for argument in fitness.command] or None,
+        "command": _redacted_commands(fitness.command) or None,
         "interval": format_duration(fitness.interval_ms),
         "timeout": format_duration(fitness.timeout_ms),
         "rise": fitness.rise,
@@ -167,7 +166,8 @@ def _redacted_url(instance: RedisServerConfig) -> str:
 
 
 def _redacted_commands(commands: tuple[str, ...]) -> list[str]:
-    return [redact_command(command) for command in commands]
+    # All else stays, since this output is for comparing nodes, and only for those who can read the file.
+    return [redact_logins(command) for command in commands]
 
 
 def _toml(value: object) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 
 from leader.base.shell_parser import ShellSyntaxError, SimpleShellCommand, parse
+from leader.config.redaction import may_hold_url
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """The search path of a systemd service, and of dash if `PATH` is unset. Source: systemd.exec(5)."""
@@ -39,7 +40,9 @@ def missing_program_error(command: str, search_path: str | None = None) -> str:
     for program in _required_programs(command):
         if shutil.which(program, path=search_path) is None:
             # Every user of every node can read the error. The word may be a misplaced URL with a token.
-            name = "" if ":" in program else PurePosixPath(program).name
+            # It may also be a piece of an unquoted one, which the shell splits at `;`, `&` or `|`.
+            is_secret = ":" in program or (may_hold_url(command) and program not in command.split())
+            name = "" if is_secret else PurePosixPath(program).name
             return f"lacks the program {name}" if PROGRAM_NAME.fullmatch(name) else "lacks its program"
     return ""
 

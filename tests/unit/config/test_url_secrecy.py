@@ -18,6 +18,7 @@ from leader.config.show import render
 from leader.doctor.configuration import check_values
 from leader.errors import LeaderError
 from leader.problems.configured_safeguards import check_configured_safeguards
+from leader.problems.programs import missing_program_error
 from leader.reconfigure.plan import ParsedConfigFile, make_plan
 from leader.redis_client.factory import make_instances
 from leader.redis_client.problems import explain_error_reply, explain_failure, explain_timeout
@@ -63,8 +64,6 @@ FILES = (
     QUORUM + "[{quoted}]",
     QUORUM + "[{quoted}]\n[{quoted}]",
     QUORUM + "[jobs]\non_trouble = {command}",
-    QUORUM + "[jobs]\non_trouble = [{command}]\n[elections.a]\non_lost = [{command}]",
-    QUORUM + '[fitness]\ncommand = ["redis-cli", "-u", {quoted}]',
 )
 """A URL in its place, and in the places where it ends up by mistake."""
 LOGIN_ERRORS = (
@@ -176,11 +175,38 @@ def test_no_argument_of_setup_reveals_its_password(tmp_path: Path, monkeypatch: 
     assert prompts
 
 
-def test_no_logged_command_reveals_its_password() -> None:
-    """A hook or an alert command is logged when it fails."""
+def test_no_command_reveals_its_password() -> None:
+    """A hook or an alert command is logged when it fails, and a missing program is published."""
     for url in URLS:
         for command in (f"curl -fsS '{url}'", f"URL='{url}' notify", f"'{url}'"):
             assert_secret(url, redact_command, command)
+            assert_secret(url, missing_program_error, command, "/nowhere")
+        # An unquoted blank would make the password's first piece a program, for anyone who reads it.
+        assert_secret(url, missing_program_error, "".join(url.split()), "/nowhere")
+        settings = {
+            "jobs": {"on_trouble": [f"curl '{url}'"]},
+            "fitness": {"command": ["redis-cli", "-u", url]},
+        }
+        config = from_document({"cluster": "c", "quorum": {"instances": ["redis://10.0.0.9"]}} | settings, "")
+        assert_secret(url, check_values, config)
+
+
+@pytest.mark.parametrize(
+    ("command", "shown"),
+    [
+        ("redis-cli -u redis://:p@ss@db ping", "redis-cli -u redis://***@db ping"),
+        ("notify 'https://db/?user=a&password=b' now", "notify 'https://db/?user=a&password=***' now"),
+        ("curl https://example.org/topic | mail ops@example.org",) * 2,
+    ],
+)
+def test_config_show_hides_only_the_logins_in_a_command(command: str, shown: str) -> None:
+    """Its reader can read the file anyway, and needs the rest to compare the nodes."""
+    document = {
+        "cluster": "c",
+        "quorum": {"instances": ["redis://10.0.0.9"]},
+        "jobs": {"on_trouble": [command]},
+    }
+    assert json.dumps([shown]) in render(from_document(document, "leader.toml"))
 
 
 @pytest.mark.parametrize(
