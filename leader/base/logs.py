@@ -6,7 +6,6 @@ repeated lines are rate-limited so that no client can fill a disk.
 
 import json
 import logging
-import os
 import sys
 import traceback
 from io import TextIOWrapper
@@ -14,6 +13,7 @@ from typing import TextIO
 
 from leader.base import clock
 from leader.base.log_writer import BackgroundLogWriter
+from leader.base.paths import is_stderr_journal
 from leader.base.sanitize import printable
 
 RATE_LIMIT_BURST = 20
@@ -156,23 +156,6 @@ class NonBlockingLogHandler(logging.StreamHandler[TextIO]):
         """Flush the queued lines, with a timeout, and close the handler."""
         self._writer.finish()
         super().close()
-
-
-def is_stderr_journal() -> bool:
-    """Return whether standard error is connected to systemd's journal.
-
-    The variable alone does not tell: cron's jobs and a desktop's shells inherit it, with another stream.
-    """
-    try:
-        status = os.fstat(2)
-    except OSError:
-        return False
-    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
-
-
-def error_prefix() -> str:
-    """Return the prefix for an error that is printed directly to standard error."""
-    return JOURNAL_PREFIXES[logging.ERROR] if is_stderr_journal() else ""
 
 
 def set_up(style: str) -> None:

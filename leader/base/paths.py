@@ -163,6 +163,18 @@ def has_systemd() -> bool:
     return os.path.exists(SYSTEMD_RUNTIME)
 
 
+def is_stderr_journal() -> bool:
+    """Return whether standard error is connected to systemd's journal.
+
+    The variable alone does not tell: cron's jobs and a desktop's shells inherit it, with another stream.
+    """
+    try:
+        status = os.fstat(2)
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
 def is_selinux_enforcing() -> bool:
     """Return whether SELinux may deny an access. It does not if it is off or permissive."""
     try:

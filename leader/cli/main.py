@@ -13,6 +13,7 @@ import sys
 from collections.abc import Sequence
 
 from leader import __version__
+from leader.base.paths import is_stderr_journal
 from leader.base.sanitize import printable
 from leader.cli import COMMANDS
 from leader.errors import ConfigurationError, LeaderError, Refused, UsageError
@@ -30,6 +31,8 @@ INTERRUPTED = 130
 USAGE_ERROR = 2
 UNKNOWN = 3
 INTERNAL_ERROR = 1
+JOURNAL_ERROR_PREFIX = "<3>"
+"""As in `base/logs.py`, which is too slow to import here."""
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -89,11 +92,10 @@ def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> i
         with contextlib.suppress(OSError):
             print(f"LEADER UNKNOWN - {printable('; '.join(messages))}", flush=True)
         return UNKNOWN
-    from leader.base.logs import error_prefix  # noqa: PLC0415 - `logging` is slow to import
-
+    prefix = JOURNAL_ERROR_PREFIX if is_stderr_journal() else ""
     with contextlib.suppress(OSError):
         for message in messages:
-            print(f"{error_prefix()}leader: {printable(message)}", file=sys.stderr)
+            print(f"{prefix}leader: {printable(message)}", file=sys.stderr)
     return code
 
 
