@@ -14,6 +14,8 @@ from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.polling import until
 
 SECRET = "zqxj"
+WEBHOOK_TOKEN = "webhook-token"
+"""A secret in a URL's path. `config show` prints it, as the file that it reads does."""
 COMMANDS = ("config check", "config show", "quorum", "doctor", "doctor --json", "status", "health", "history")
 
 
@@ -29,7 +31,7 @@ def with_login(url: str, login: str) -> str:
 )
 def test_refused_login_appears_in_no_log_route_or_command(options: tuple[str, ...]) -> None:
     """One server is down too. The health check and the alert command fail, and print their URLs."""
-    failing = f"echo cannot reach https://app:{SECRET}@localhost/{SECRET}; exit 1"
+    failing = f"echo cannot reach https://app:{SECRET}@localhost/{WEBHOOK_TOKEN}; exit 1"
     more = (
         f'[jobs]\non_trouble = ["{failing}"]\n[fitness]\nfall = 1\ncommand = ["/bin/sh", "-c", "{failing}"]'
     )
@@ -47,6 +49,7 @@ def test_refused_login_appears_in_no_log_route_or_command(options: tuple[str, ..
             node.wait_for_log("the hook echo … exited with 1: cannot reach …")
             said["log"] = node.log()
     assert not {where: text for where, text in said.items() if SECRET in text}
+    assert [where for where, text in said.items() if WEBHOOK_TOKEN in text] == ["config show"]
     if "--requirepass" in options:
         assert "redis://:PASSWORD@HOST" in said["log"]
 
