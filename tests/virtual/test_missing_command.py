@@ -17,9 +17,10 @@ def outcomes(machine):
     return [result["outcome"] for result in machine.get("/v1/annotations")["is_leader_results"]]
 
 
-def test_leader_without_its_command_hands_over_after_a_minute_and_returns_after_the_repair(cluster):
-    """The other node reports the lost run, and names the cause."""
-    a, b = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE))
+@pytest.mark.parametrize("user", ["root", "nobody"])
+def test_leader_without_its_command_hands_over_after_a_minute_and_returns_after_the_repair(cluster, user):
+    """The other node reports the lost run, and names the cause. The line's user needs no permission."""
+    a, b = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE.replace("root", user)))
     cluster.wait_until("02:02:30")
     a.has_command = False
     cluster.wait_until("02:03:29")
