@@ -44,8 +44,8 @@ def shell() -> None:
     A crontab sets this program as its `SHELL`, so that each of its jobs runs on only one node.
     """
     disable_gc()
-    from leader.jobs.crontab_shell import PROGRAM
-    from leader.jobs.crontab_shell import main as run
+    from leader.guards.crontab_shell import PROGRAM
+    from leader.guards.crontab_shell import main as run
 
     enable_gc()
     try:
@@ -81,11 +81,11 @@ def run_fast(command: str = "") -> None:
         run_and_exit(probe)
     disable_gc()
     if command == "run":
-        from leader.jobs.run import main as run
+        from leader.guards.run import main as run
     elif command == "once":
-        from leader.jobs.once import main as run
+        from leader.guards.once import main as run
     elif command == "fence":
-        from leader.jobs.fence import main as run
+        from leader.guards.fence import main as run
     else:
         return
     enable_gc()
@@ -125,7 +125,7 @@ def prepare_scheduler() -> None:
     """Keep the signals of `leader cron` pending until it can handle them, and give it an init if needed."""
     import signal
 
-    from leader.cron.container.replica import FORWARDED_AS, SCHEDULER_SIGNALS
+    from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS
 
     signal.pthread_sigmask(signal.SIG_BLOCK, SCHEDULER_SIGNALS)
     fork_if_pid1(FORWARDED_AS)

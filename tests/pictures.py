@@ -19,7 +19,7 @@ from rich.text import Text
 
 from leader.base import clock
 from leader.cli.top import DashboardSocketClient
-from leader.tui.top.app import TopApp
+from leader.display.top.app import TopApp
 from tests.e2e.daily_jobs import LAUNCHER
 from tests.e2e.terminal import on_terminal
 from tests.pictures_page import page_as_svg

@@ -68,12 +68,12 @@ EVERYDAY = [
 """A few minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
 
 LONG_UNIT_TESTS = [
-    "unit/catch_up/test_late_start_alerts.py::test_miss_waits_for_its_late_start_although_*",
+    "unit/jobs/catch_up/test_late_start_alerts.py::test_miss_waits_for_its_late_start_although_*",
     "unit/doctor/test_crontab.py::test_crontab_line_of_100000_*",
     "unit/doctor/test_crontab_pitfalls.py::test_command_that_is_too_long_*",
     "unit/problems/test_kinds.py::test_rewording_*",
-    "unit/scheduler/test_timetable.py::test_calls_around_summer_time_*",
-    "unit/tui/test_top_jobs.py",
+    "unit/jobs/scheduler/test_timetable.py::test_calls_around_summer_time_*",
+    "unit/display/test_top_jobs.py",
 ]
 """Each needs several seconds of CPU, so they run with the stories in virtual time."""
 
@@ -84,11 +84,11 @@ PROCESS = [
     "unit/base/test_immutable.py::test_mypy_*",
     "unit/cli/test_cron.py::test_bad_variable_*",
     "unit/cli/test_scan_process.py",
-    "unit/cron/test_isolation.py",
-    "unit/cron/test_late_run.py",
-    "unit/inventory/test_local_inventory.py",
-    "unit/inventory/test_unloaded_files.py::test_agent_*",
-    "unit/jobs/test_fence.py",
+    "unit/jobs/crontab/test_isolation.py",
+    "unit/jobs/crontab/test_late_run.py",
+    "unit/jobs/inventory/test_local_inventory.py",
+    "unit/jobs/inventory/test_unloaded_files.py::test_agent_*",
+    "unit/guards/test_fence.py",
     "unit/manual/test_contributor_recipes.py",
     "unit/manual/test_pages.py::test_man_page_*",
     "unit/test_conftest.py",
@@ -163,7 +163,7 @@ RULES = [
     Rule("variants", ["virtual/*", "simulation/*"], marker="variant"),
     Rule(
         "mutants",
-        ["virtual/*::*mutant*", "simulation/*::*mutant*", "unit/job_history/*::*mutant*"],
+        ["virtual/*::*mutant*", "simulation/*::*mutant*", "unit/jobs/history/*::*mutant*"],
         marker="slow",
     ),
     Rule("accident", ["virtual/*"], marker="slow"),

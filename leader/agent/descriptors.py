@@ -6,7 +6,7 @@ and hooks.
 
 from dataclasses import replace
 
-from leader.server.limits import TCP_LIMITS, HttpServerLimits
+from leader.http_server.limits import TCP_LIMITS, HttpServerLimits
 
 RESERVED_FILES = 128
 """Descriptors reserved for the agent and its child processes."""

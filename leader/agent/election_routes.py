@@ -10,7 +10,7 @@ from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.election.driver import ElectionDriver
 from leader.election.rules.drains import DrainPhase
-from leader.server.http import (
+from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
@@ -20,7 +20,7 @@ from leader.server.http import (
     no_such_election,
     sanitize_header,
 )
-from leader.server.router import FeatureRoutes, RouteCost
+from leader.http_server.router import FeatureRoutes, RouteCost
 
 LEADERSHIP_FIELDS = tuple(field.name for field in fields(LeadershipStatus))
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from leader.admin.setup.addresses import hosts_server
 from leader.agent.agent import Agent
 from leader.agent.counters import AgentEventCounters
 from leader.agent.features import (
@@ -25,29 +26,37 @@ from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA, Safeguar
 from leader.alerts.service import AlertService
 from leader.base.durations import MINUTE_NS
 from leader.base.scheduling import run_in_thread
-from leader.catch_up.service import CatchUpService
-from leader.catch_up.start_reports import START_REPORT_SCHEMA
 from leader.config.model import Config
-from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
-from leader.cron_failover.policy import CronHandoverPolicy
-from leader.cron_failover.readiness_monitor import CronReadinessMonitor
-from leader.inventory.cluster_inventory import ClusterCrontabInventory
-from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.job_history.recent_runs import RecentRunDisplay
-from leader.job_history.trend_file import JobTrendFile
-from leader.job_history.trend_service import JobTrendService
-from leader.missed_runs.call_queue import UnconfirmedMissQueue
-from leader.missed_runs.is_leader_results import IsLeaderResultCache
-from leader.missed_runs.records import (
+from leader.jobs.catch_up.service import CatchUpService
+from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA
+from leader.jobs.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.jobs.cron_failover.policy import CronHandoverPolicy
+from leader.jobs.cron_failover.readiness_monitor import CronReadinessMonitor
+from leader.jobs.history.recent_runs import RecentRunDisplay
+from leader.jobs.history.trend_file import JobTrendFile
+from leader.jobs.history.trend_service import JobTrendService
+from leader.jobs.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.jobs.inventory.local_inventory import LocalCrontabInventory
+from leader.jobs.missed_runs.call_queue import UnconfirmedMissQueue
+from leader.jobs.missed_runs.is_leader_results import IsLeaderResultCache
+from leader.jobs.missed_runs.records import (
     IS_LEADER_LINES_SCHEMA,
     LEASE_CHECK_SCHEMA,
     LINE_HISTORY_SCHEMA,
     SCHEDULE_CHECK_SCHEMA,
 )
-from leader.missed_runs.reports import publish_missed_run, reported_period
-from leader.missed_runs.schedule_check import ScheduleChecker
-from leader.missed_runs.service import PossiblyMissedRunRecorder
-from leader.missed_runs.unchecked_runs import UncheckedRunDetector
+from leader.jobs.missed_runs.reports import publish_missed_run, reported_period
+from leader.jobs.missed_runs.schedule_check import ScheduleChecker
+from leader.jobs.missed_runs.service import PossiblyMissedRunRecorder
+from leader.jobs.missed_runs.unchecked_runs import UncheckedRunDetector
+from leader.jobs.run_log import output_table, run_table
+from leader.jobs.run_log.database import LogDatabase
+from leader.jobs.run_log.deleter import OutputDeleter
+from leader.jobs.run_log.output_log import OutputLog
+from leader.jobs.run_log.peers import PeerChannel
+from leader.jobs.run_log.recorder import RunRecorder
+from leader.jobs.run_log.service import RunLogService
+from leader.jobs.service_failover.monitor import ServiceFailoverMonitor
 from leader.model.uncertain_runs import ReportedPeriod
 from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
@@ -55,15 +64,6 @@ from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.node.own_entry import clock_ahead_ms
 from leader.redis_client.client import RedisServerClient
-from leader.run_log import output_table, run_table
-from leader.run_log.database import LogDatabase
-from leader.run_log.deleter import OutputDeleter
-from leader.run_log.output_log import OutputLog
-from leader.run_log.peers import PeerChannel
-from leader.run_log.recorder import RunRecorder
-from leader.run_log.service import RunLogService
-from leader.service_failover.monitor import ServiceFailoverMonitor
-from leader.setup.addresses import hosts_server
 
 ADDRESS_CHECK_INTERVAL_NS = 5 * MINUTE_NS
 

@@ -15,23 +15,30 @@ from leader.base.durations import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import JobView, LeadershipPeriodView
 from leader.base.steps import Steps
-from leader.catch_up.service import CatchUpService
-from leader.claims.runs import ReportRunOutcome
-from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
-from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
-from leader.cron_failover.policy import CronHandoverPolicy, cron_report
-from leader.cron_failover.readiness_monitor import CronReadinessMonitor
-from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.freeze_detector import FreezeOrClockJump
 from leader.election.rules.calls import HandoverAnnouncement, LeaseHolder, LeaseRecord
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import CandidateNode, HandoverPolicyEvent, Instant
 from leader.election.rules.handover_policy import HandoverProposal
-from leader.inventory.cluster_inventory import ClusterCrontabInventory
-from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
-from leader.job_history.recent_runs import RecentRunDisplay
-from leader.job_history.trend_service import JobTrendService
+from leader.http_server.peers import PeerCredentials
+from leader.jobs.catch_up.service import CatchUpService
+from leader.jobs.claims.runs import ReportRunOutcome
+from leader.jobs.claims.tick_claim import JobClaimRequest
+from leader.jobs.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.jobs.cron_failover.policy import CronHandoverPolicy, cron_report
+from leader.jobs.cron_failover.readiness_monitor import CronReadinessMonitor
+from leader.jobs.cron_failover.waiting_calls import CallAnnouncement
+from leader.jobs.history.recent_runs import RecentRunDisplay
+from leader.jobs.history.trend_service import JobTrendService
+from leader.jobs.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.jobs.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
+from leader.jobs.missed_runs.call_queue import UnconfirmedMissQueue
+from leader.jobs.missed_runs.is_leader_results import IsLeaderResultCache
+from leader.jobs.missed_runs.service import PossiblyMissedRunRecorder
+from leader.jobs.run_log.output_table import OutputKey
+from leader.jobs.run_log.service import RunLogService
+from leader.jobs.service_failover.monitor import ServiceFailoverMonitor
 from leader.membership.entry import (
     ALERTS,
     CRON_FAILOVER,
@@ -40,9 +47,6 @@ from leader.membership.entry import (
     PublishedLeadershipEndCause,
 )
 from leader.membership.registry import NodeRegistry
-from leader.missed_runs.call_queue import UnconfirmedMissQueue
-from leader.missed_runs.is_leader_results import IsLeaderResultCache
-from leader.missed_runs.service import PossiblyMissedRunRecorder
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.handover import HandoverBlackoutWindow
@@ -55,10 +59,6 @@ from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.redis_client.client import RedisServerClient
-from leader.run_log.output_table import OutputKey
-from leader.run_log.service import RunLogService
-from leader.server.peers import PeerCredentials
-from leader.service_failover.monitor import ServiceFailoverMonitor
 
 DRAIN_SCAN_TIMEOUT_S = 3.0
 """How long a drain waits for a new agent's first scan. It is within the margin of the client's timeout."""

@@ -3,9 +3,9 @@
 import asyncio
 
 from leader.base.scheduling import wait_for_event
+from leader.http_server.http import HttpRequest, HttpResponse, deferred, error_response
+from leader.http_server.router import FeatureRoutes, Handler, HandlerContext, Router
 from leader.records.store import LOADING_MESSAGE
-from leader.server.http import HttpRequest, HttpResponse, deferred, error_response
-from leader.server.router import FeatureRoutes, Handler, HandlerContext, Router
 
 LOAD_TIMEOUT_S = 1.0
 """How long a request waits for the loading. It is shorter than the clients' timeouts."""

@@ -24,13 +24,13 @@ from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionView, RedisServerView
 from leader.base.steps import STEPS_PER_SLICE, Steps
 from leader.election.rules.events import LeadershipEndCause
+from leader.http_server.http import HttpResponse, sliced
+from leader.http_server.router import FeatureRoutes
 from leader.model.job_status import JobStatus
 from leader.model.runs import JobKey
 from leader.model.services import ServiceReport, ServiceState
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind, properties_of
 from leader.problems.model import Problem
-from leader.server.http import HttpResponse, sliced
-from leader.server.router import FeatureRoutes
 
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Label names; Prometheus reserves `instance` and `job`."""

@@ -11,12 +11,12 @@ from functools import partial
 from leader.agent.supervisor import SupervisedFeature
 from leader.base.sanitize import is_valid_name
 from leader.base.steps import Steps
-from leader.run_log.service import RunLogService
-from leader.server.http import HttpRequest, HttpResponse, error_response, respond_in_slices
-from leader.server.router import FeatureRoutes
-from leader.tui.web.assets import POLICY
-from leader.tui.web.model import WebPageData, WebPageQuery
-from leader.tui.web.page import write_page
+from leader.display.web.assets import POLICY
+from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.page import write_page
+from leader.http_server.http import HttpRequest, HttpResponse, error_response, respond_in_slices
+from leader.http_server.router import FeatureRoutes
+from leader.jobs.run_log.service import RunLogService
 
 HEADERS = (("Content-Security-Policy", POLICY), ("X-Content-Type-Options", "nosniff"))
 RUN_LOG_TIMEOUT_S = 2

@@ -3,9 +3,9 @@
 import os
 from collections.abc import Callable
 
-from leader.server.http import HttpRequest, HttpResponse, error_response, json_line
-from leader.server.permissions import ApiPermissions
-from leader.server.router import FeatureRoutes
+from leader.http_server.http import HttpRequest, HttpResponse, error_response, json_line
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.router import FeatureRoutes
 
 
 def register_reload_route(

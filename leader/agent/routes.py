@@ -36,21 +36,31 @@ from leader.base.sanitize import printable
 from leader.base.scheduling import wait_for_event
 from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipStatus
 from leader.base.steps import Steps, collect
-from leader.catch_up.routes import register_catch_up_routes
-from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
-from leader.claims.tick_claim import JobClaimRequest
+from leader.display.web.model import WebPageData
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import leadership
 from leader.errors import Refused
-from leader.inventory.command_differences import find_command_differences
-from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route, scanned_leaders
-from leader.job_history.attempt_routes import JobAttemptRoutes
-from leader.job_history.reminders import describe_inactive_jobs
-from leader.job_history.routes import JobControlRoutes, JobListRoutes, check_job
-from leader.job_history.trend_service import register_job_trend_route
-from leader.job_history.waiting.routes import register_turn_route
-from leader.job_history.waiting.service import RunTurnService
-from leader.missed_runs.routes import register_uncertain_run_routes
+from leader.http_server.peers import PeerCredentials
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.router import FeatureRoutes, Router
+from leader.jobs.catch_up.routes import register_catch_up_routes
+from leader.jobs.claims.routes import ClaimRouteCallbacks, ClaimRoutes
+from leader.jobs.claims.tick_claim import JobClaimRequest
+from leader.jobs.history.attempt_routes import JobAttemptRoutes
+from leader.jobs.history.reminders import describe_inactive_jobs
+from leader.jobs.history.routes import JobControlRoutes, JobListRoutes, check_job
+from leader.jobs.history.trend_service import register_job_trend_route
+from leader.jobs.inventory.command_differences import find_command_differences
+from leader.jobs.inventory.routes import (
+    register_inventory_routes,
+    register_scanned_leader_route,
+    scanned_leaders,
+)
+from leader.jobs.missed_runs.routes import register_uncertain_run_routes
+from leader.jobs.run_log.routes import RunLogRoutes
+from leader.jobs.service_failover.routes import ServiceRegistrationRoute, register_service_list_route
+from leader.jobs.waiting.routes import register_turn_route
+from leader.jobs.waiting.service import RunTurnService
 from leader.model.annotations import AnnotationReport
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_status import CommandDifference, IsLeaderResult, JobStatusReport, JobTrendReport
@@ -64,12 +74,6 @@ from leader.problems.safeguard_rules import without_evidence
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import UNCHECKED_RUNS_NOTE, Verdict
 from leader.records.store import LOADING_MESSAGE
-from leader.run_log.routes import RunLogRoutes
-from leader.server.peers import PeerCredentials
-from leader.server.permissions import ApiPermissions
-from leader.server.router import FeatureRoutes, Router
-from leader.service_failover.routes import ServiceRegistrationRoute, register_service_list_route
-from leader.tui.web.model import WebPageData
 
 SUGGESTED_PATHS = (
     "/",

@@ -12,17 +12,17 @@ from pathlib import Path
 from leader.base.files import FileLock
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.base.replica import is_replica_agent
 from leader.config.model import ApiConfig
-from leader.cron.container.replica import is_replica_agent
 from leader.election.store import make_directory
-from leader.server.binding import (
+from leader.http_server.binding import (
     TcpListener,
     bind_socket,
     make_socket_directory,
     remove_placeholder_directory,
     set_permissions,
 )
-from leader.server.peers import has_peer_credentials, is_private_socket
+from leader.http_server.peers import has_peer_credentials, is_private_socket
 
 WORLD_WRITABLE = 0o002
 PRIVATE_SOCKET_MODE = 0o600

@@ -29,19 +29,19 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_NS
 from leader.base.files import FileLock
 from leader.base.logs import log
 from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
+from leader.base.replica import AGENT_SIGNALS, AGENT_STOP_SIGNAL, is_replica_agent
 from leader.config.model import Config
-from leader.cron.container.replica import AGENT_SIGNALS, AGENT_STOP_SIGNAL, is_replica_agent
 from leader.election.configuration import compatibility_key
 from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id
 from leader.errors import ConfigurationError, LeaderError, Refused, is_disk_unwritable
+from leader.http_server.accounts import AccountDirectory, group_id_within
+from leader.http_server.binding import TcpListener, bind_socket, remove_socket
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.server import ApiServer
 from leader.node.config_watcher import watch_configuration
 from leader.node.reload_check import check_reload
 from leader.redis_client.client import RedisServerClient
-from leader.server.accounts import AccountDirectory, group_id_within
-from leader.server.binding import TcpListener, bind_socket, remove_socket
-from leader.server.permissions import ApiPermissions
-from leader.server.server import ApiServer
 
 INHERITED = "LEADER_INHERITED"
 """Lists the descriptors inherited at a reload: the socket, then the locks of `AgentPaths.locked`."""

@@ -6,9 +6,7 @@ from leader.agent.status import AgentStatus
 from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.snapshot import ClusterStatusView
 from leader.base.steps import Steps
-from leader.model.annotations import AnnotationReport
-from leader.problems.verdict import Verdict
-from leader.server.http import (
+from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
@@ -20,7 +18,9 @@ from leader.server.http import (
     respond_in_slices,
     sliced,
 )
-from leader.server.router import FeatureRoutes, RouteCost
+from leader.http_server.router import FeatureRoutes, RouteCost
+from leader.model.annotations import AnnotationReport
+from leader.problems.verdict import Verdict
 
 
 class StatusRoutes:

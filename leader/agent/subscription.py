@@ -3,11 +3,11 @@
 import json
 from collections.abc import Callable
 
-from leader.claims.wire import decode_run
-from leader.cron_failover.waiting_calls import CallAnnouncement
-from leader.cron_failover.wire import decode_calls
 from leader.election.rules.calls import HandoverAnnouncement, PublishedLeaseRecord
 from leader.election.wire import decode_announcement, decode_notice
+from leader.jobs.claims.wire import decode_run
+from leader.jobs.cron_failover.waiting_calls import CallAnnouncement
+from leader.jobs.cron_failover.wire import decode_calls
 from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.pubsub import MessageHandler

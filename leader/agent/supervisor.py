@@ -19,7 +19,7 @@ from leader.base.durations import SECOND_NS
 from leader.base.logs import log
 from leader.base.scheduling import CoalescingTimer, wait_for_event
 from leader.base.steps import Steps
-from leader.server.router import FeatureUnavailableError
+from leader.http_server.router import FeatureUnavailableError
 
 MIN_RESTART_DELAY_S, MAX_RESTART_DELAY_S = 1.0, 30.0
 MIN_PROBATION_S = 20.0

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from leader.alerts.service import AlertService
 from leader.base.steps import Steps
 from leader.errors import Refused
-from leader.server.http import (
+from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
@@ -15,8 +15,8 @@ from leader.server.http import (
     respond_in_slices,
     sliced,
 )
-from leader.server.permissions import ApiPermissions
-from leader.server.router import FeatureRoutes
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.router import FeatureRoutes
 
 
 class AlertRoutes:

@@ -8,6 +8,8 @@ from leader.base.durations import SECOND_NS
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.validators import require_name
 from leader.config.model import Config
+from leader.http_server.http import json_response
+from leader.http_server.router import FeatureRoutes
 from leader.membership.entry import ALERTS
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import MAX_NAMED_JOBS, CronHandoverBlock, CronHandoverBlockReason
@@ -20,8 +22,6 @@ from leader.problems.safeguard_rules import (
 )
 from leader.problems.safeguards import SafeguardReport
 from leader.records.model import ReplicatedTable, ReplicatedTableSchema
-from leader.server.http import json_response
-from leader.server.router import FeatureRoutes
 
 PUBLISH_INTERVAL_NS = 5 * SECOND_NS
 

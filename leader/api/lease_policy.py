@@ -1,6 +1,6 @@
 """The policy that decides whether a command or a library block may keep working under a lease.
 
-It is pure: times and responses go in, and the next action comes out. A driver (`jobs/supervisor.py`,
+It is pure: times and responses go in, and the next action comes out. A driver (`guards/supervisor.py`,
 `api/watch.py`, `api/async_watch.py`) performs the action and reports the result. The rules:
 
 1. **A positive response** sets the deadline until which the lease is valid. It never moves back. The agent

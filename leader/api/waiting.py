@@ -1,4 +1,4 @@
-"""The client side of a wait after the claim. The agent decides; see `leader/job_history/waiting`.
+"""The client side of a wait after the claim. The agent decides; see `leader/jobs/waiting`.
 
 Only a run with a parent or a lock loads this module.
 

@@ -22,7 +22,7 @@ from leader.base.paths import (
 )
 from leader.config.load import from_document, load
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, UsageError
-from leader.jobs.options import parse_arguments
+from leader.guards.options import parse_arguments
 from leader.redis_client.factory import make_instances
 
 DEV_LEASE = "2s"
@@ -85,7 +85,7 @@ def run_dev(node: str, socket: str) -> int:
 
     Without a `node` name the agent listens on the default socket; a named agent gets its own.
     """
-    from leader.demo.dev_quorum import join_dev_quorum  # noqa: PLC0415 - only --dev needs it
+    from leader.admin.demo.dev_quorum import join_dev_quorum  # noqa: PLC0415 - only --dev needs it
 
     directory = Path(
         user_runtime_directory(os.environ) or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}"

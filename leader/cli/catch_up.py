@@ -5,10 +5,10 @@ import os
 from leader.api.client import Client
 from leader.api.job_control import fetch_missed_runs
 from leader.base.clock import utc_iso
-from leader.catch_up.launcher import Launcher
 from leader.cli.output import print_note
 from leader.errors import AgentUnreachable
-from leader.jobs.claimed_run import UNDECIDED
+from leader.guards.claimed_run import UNDECIDED
+from leader.jobs.catch_up.launcher import Launcher
 from leader.model.job_status import MissedRunStatus
 
 

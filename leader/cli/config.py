@@ -11,6 +11,18 @@ from typing import Annotated
 
 import typer
 
+from leader.admin.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
+from leader.admin.reconfigure.replicas import refuse_in_replica
+from leader.admin.reconfigure.setting_syntax import (
+    QUORUM_OPTIONS,
+    SettingChange,
+    check_list_key,
+    parse_key,
+    parse_quorum_value,
+    parse_value,
+    refuse_cluster_wide_key,
+    split_assignment,
+)
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
@@ -23,25 +35,13 @@ from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
 from leader.config.redaction import redact_value
 from leader.config.show import example, render
+from leader.display.decode import read_agent
 from leader.doctor import DoctorFinding
 from leader.doctor.configuration import check_health_check, check_values
 from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
 from leader.problems.configured_safeguards import check_configured_safeguards
-from leader.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
-from leader.reconfigure.replicas import refuse_in_replica
-from leader.reconfigure.setting_syntax import (
-    QUORUM_OPTIONS,
-    SettingChange,
-    check_list_key,
-    parse_key,
-    parse_quorum_value,
-    parse_value,
-    refuse_cluster_wide_key,
-    split_assignment,
-)
-from leader.tui.decode import read_agent
 
 config = typer.Typer(rich_markup_mode=None)
 
@@ -203,10 +203,10 @@ def _run_quorum_change(
 
 def _run_change(change: SettingChange, destinations: Sequence[str], file: str | None) -> None:
     # `leader config check` runs before each reload, and should not wait for these imports.
-    from leader.reconfigure.setting_change import change_setting  # noqa: PLC0415
-    from leader.reconfigure.setting_host import LocalSettingHost  # noqa: PLC0415
-    from leader.reconfigure.ssh import connect  # noqa: PLC0415
-    from leader.tui.progress import ProgressDisplay  # noqa: PLC0415
+    from leader.admin.reconfigure.setting_change import change_setting  # noqa: PLC0415
+    from leader.admin.reconfigure.setting_host import LocalSettingHost  # noqa: PLC0415
+    from leader.admin.reconfigure.ssh import connect  # noqa: PLC0415
+    from leader.display.progress import ProgressDisplay  # noqa: PLC0415
 
     if destinations and change.path[0] == "node":
         # All nodes would get the same name, or all would become observers.

@@ -21,7 +21,7 @@ from leader.base.clock import now_ns
 from leader.base.durations import MAX_PAUSE_MS, SECOND_MS, SECOND_NS, format_duration
 from leader.base.sanitize import printable
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
-from leader.jobs.options import parse_duration_option
+from leader.guards.options import parse_duration_option
 from leader.model.inventory import CronGuardCommand
 from leader.model.mutes import MAX_MUTE_MS, describe_mutes
 

@@ -6,7 +6,13 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from leader.cron.crontab_file import (
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
+from leader.doctor.cron_lock_rules import find_flock_lines
+from leader.doctor.crontab import check_crontab
+from leader.errors import UsageError
+from leader.guards.crontab_shell import current_user
+from leader.jobs.crontab.crontab_file import (
     CrontabFile,
     CrontabTooLargeError,
     is_backup,
@@ -14,18 +20,12 @@ from leader.cron.crontab_file import (
     list_crontabs,
     read_crontab,
 )
-from leader.cron.draft import STDIN, read_draft
-from leader.cron.file_scan import CrontabFileScanner, ignored_copies
-from leader.cron.host import local_host
-from leader.cron.isolation import IsolatedFailure, map_isolated
-from leader.cron.ownership import CRON_SPOOLS, crontab_user
-from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
-from leader.doctor import DoctorFinding, FindingSeverity
-from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
-from leader.doctor.cron_lock_rules import find_flock_lines
-from leader.doctor.crontab import check_crontab
-from leader.errors import UsageError
-from leader.jobs.crontab_shell import current_user
+from leader.jobs.crontab.draft import STDIN, read_draft
+from leader.jobs.crontab.file_scan import CrontabFileScanner, ignored_copies
+from leader.jobs.crontab.host import local_host
+from leader.jobs.crontab.isolation import IsolatedFailure, map_isolated
+from leader.jobs.crontab.ownership import CRON_SPOOLS, crontab_user
+from leader.jobs.crontab.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
 from leader.model.schedule import UTC
 
 ANACRONTAB = "/etc/anacrontab"

@@ -22,20 +22,20 @@ from leader.cli.crontab_files import check_files, read_file, unchecked_finding, 
 from leader.cli.host_facts import listener_credentials
 from leader.config.load import load_for_crontab_check
 from leader.config.model import Config, CrontabCheckConfig
-from leader.cron.clock_change import skipped_minutes
-from leader.cron.container.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab
-from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
-from leader.cron.guarded_lines import LeaderCommandArguments
-from leader.cron.host import local_host, may_claim_jobs
-from leader.cron.job_lines import cron_root
-from leader.cron.parser import CronHostEnvironment
-from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.configuration import skipped_configuration_note
 from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts
 from leader.errors import ConfigurationError, UsageError
-from leader.jobs.crontab_shell import current_user
-from leader.jobs.options import parse_duration_option
+from leader.guards.crontab_shell import current_user
+from leader.guards.options import parse_duration_option
+from leader.jobs.crontab.clock_change import skipped_minutes
+from leader.jobs.crontab.container.scheduler_file import explain_ignored_scheduler, find_scheduler_crontab
+from leader.jobs.crontab.daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.jobs.crontab.guarded_lines import LeaderCommandArguments
+from leader.jobs.crontab.host import local_host, may_claim_jobs
+from leader.jobs.crontab.job_lines import cron_root
+from leader.jobs.crontab.parser import CronHostEnvironment
+from leader.jobs.crontab.resolve import resolve_call
 
 SHELL_TIMEOUT_S, MAX_SHELL_CPU_S = 5.0, 1
 NOBODY_ID = 65_534

@@ -14,16 +14,16 @@ import typer
 from rich.console import Console
 from rich.live import Live
 
+from leader.admin.demo.chapters import STORY, DemoChapter
+from leader.admin.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
+from leader.admin.demo.stage import DemoCluster, elapsed_ms
 from leader.base import clock
 from leader.base.durations import SECOND_MS
 from leader.cli.output import show
-from leader.demo.chapters import STORY, DemoChapter
-from leader.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
-from leader.demo.stage import DemoCluster, elapsed_ms
+from leader.display.demo import GUARD_NOTE, guard_table, render_frame, result_table
+from leader.display.formatting import cell
+from leader.display.table import StyledText
 from leader.errors import UsageError
-from leader.tui.demo import GUARD_NOTE, guard_table, render_frame, result_table
-from leader.tui.formatting import cell
-from leader.tui.table import StyledText
 
 FRAME_S = 0.125
 SIGNAL_EXIT_BASE = 128

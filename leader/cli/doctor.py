@@ -15,6 +15,8 @@ from typing import Annotated
 import typer
 
 from leader import __version__
+from leader.admin.setup.redis_server import runs_servers
+from leader.admin.setup.services import has_systemd_units
 from leader.api.job_control import fetch_annotations, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.base.clock import wall_ms
@@ -32,8 +34,10 @@ from leader.config.keys import VARIABLES
 from leader.config.load import DEFAULT_PATH, configuration_path, load
 from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
-from leader.cron.container.scheduler_file import find_scheduler_crontab
-from leader.cron.job_lines import cron_root
+from leader.display.formatting import NOTE_STYLE, cell
+from leader.display.safeguards import summarize_states
+from leader.display.table import OutputPart, StyledText
+from leader.display.verdict import SEVERITY_COLOURS, verdict_lines
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import CONFIGURATION_SKIPPED, CONFIGURED_ELSEWHERE, check_values
 from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts
@@ -44,19 +48,15 @@ from leader.doctor.safeguards import SAFEGUARD_OFF, check_safeguards, check_with
 from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, RouteUnavailableError, UsageError
-from leader.jobs.options import parse_duration_option
+from leader.guards.options import parse_duration_option
+from leader.jobs.crontab.container.scheduler_file import find_scheduler_crontab
+from leader.jobs.crontab.job_lines import cron_root
 from leader.membership.entry import decode
 from leader.model.job_status import is_untracked
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, count_problems
 from leader.redis_client.error_replies import RedisProblemKind
-from leader.setup.redis_server import runs_servers
-from leader.setup.services import has_systemd_units
-from leader.tui.formatting import NOTE_STYLE, cell
-from leader.tui.safeguards import summarize_states
-from leader.tui.table import OutputPart, StyledText
-from leader.tui.verdict import SEVERITY_COLOURS, verdict_lines
 
 GROUPS = {
     "configuration": "Configuration",

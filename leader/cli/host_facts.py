@@ -9,6 +9,9 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+from leader.admin.setup.installation.environment import EnvironmentRefusedError, check_environment
+from leader.admin.setup.installation.system_files import change_over_command, is_installed_environment
+from leader.admin.setup.services import find_disabled_units
 from leader.api.client import Client
 from leader.base.clock import monotonic_ns, now_ns
 from leader.base.durations import MILLISECOND_NS
@@ -17,14 +20,11 @@ from leader.base.paths import may_exist
 from leader.cli.problems import decode_response
 from leader.cli.status import fetch_status, wait_for_verdict
 from leader.config.model import Config, WatchdogMode
+from leader.display.decode import read_history
 from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
+from leader.http_server.peers import read_peer_credentials
 from leader.problems.verdict import Verdict
-from leader.server.peers import read_peer_credentials
-from leader.setup.installation.environment import EnvironmentRefusedError, check_environment
-from leader.setup.installation.system_files import change_over_command, is_installed_environment
-from leader.setup.services import find_disabled_units
-from leader.tui.decode import read_history
 
 
 def collect_agent_facts(agent: Client) -> tuple[AgentDiagnosticData, Verdict | None]:

@@ -9,26 +9,26 @@ from leader.base.sanitize import name_argument
 from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import LeadershipStatus
 from leader.cli.output import print_note
-from leader.cron.container.scheduler_file import (
+from leader.display.logged_runs import describe_run
+from leader.errors import LeaderError, Refused, UsageError
+from leader.guards.claimed_run import UNDECIDED
+from leader.guards.crontab_shell import current_user
+from leader.guards.once import force_warning
+from leader.jobs.crontab.container.scheduler_file import (
     explain_ignored_scheduler,
     find_scheduler_crontab,
     has_scheduler_file,
 )
-from leader.cron.execution.manual_run import run_line
-from leader.cron.execution.ssh_run import (
+from leader.jobs.crontab.execution.manual_run import run_line
+from leader.jobs.crontab.execution.ssh_run import (
     SSH_FAILED,
     check_destination_template,
     leader_destination,
     run_over_ssh,
 )
-from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
-from leader.errors import LeaderError, Refused, UsageError
-from leader.jobs.claimed_run import UNDECIDED
-from leader.jobs.crontab_shell import current_user
-from leader.jobs.once import force_warning
+from leader.jobs.crontab.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.model.inventory import CronGuardCommand
 from leader.model.job_status import JobStatus, JobStatusReport
-from leader.tui.logged_runs import describe_run
 
 
 def run_job(

@@ -17,7 +17,7 @@ from leader.base.paths import is_stderr_journal
 from leader.base.sanitize import printable
 from leader.cli import COMMANDS
 from leader.errors import ConfigurationError, LeaderError, Refused, UsageError
-from leader.jobs.start import open_standard_streams
+from leader.guards.start import open_standard_streams
 
 QUICK = {
     "agent": "leader.cli.agent",
@@ -50,7 +50,7 @@ def main(arguments: list[str] | None = None) -> int:
     except ConfigurationError as error:
         return report_errors(arguments, error.problems, error.exit_code)
     except LeaderError as error:
-        from leader.tui.command_hints import describe_misplaced_command  # noqa: PLC0415 - only needed here
+        from leader.display.command_hints import describe_misplaced_command  # noqa: PLC0415 - only needed here
 
         hint = describe_misplaced_command(arguments, COMMANDS) if isinstance(error, UsageError) else ""
         return report_errors(arguments, (hint or str(error),), error.exit_code)

@@ -5,8 +5,8 @@ import os
 import sys
 
 from leader.base.sanitize import printable
-from leader.tui.local_time import with_local_times
-from leader.tui.table import OutputPart, format_plain
+from leader.display.local_time import with_local_times
+from leader.display.table import OutputPart, format_plain
 
 
 def show(*parts: OutputPart) -> None:
@@ -14,7 +14,7 @@ def show(*parts: OutputPart) -> None:
     if not sys.stdout.isatty():
         print(format_plain(*parts), end="")
         return
-    from leader.tui.terminal import print_page  # noqa: PLC0415 - piped output does not load rich
+    from leader.display.terminal import print_page  # noqa: PLC0415 - piped output does not load rich
 
     print_page(parts, terminal_width(), colour=is_coloured())
 

@@ -8,29 +8,29 @@ from typing import Annotated
 
 import typer
 
+from leader.admin.reconfigure.change import QuorumChangeExecutor
+from leader.admin.reconfigure.cluster_state import read_cluster_state
+from leader.admin.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, read_config_file
+from leader.admin.reconfigure.plan import QuorumChangePlan, make_plan
+from leader.admin.reconfigure.preflight import join_files
+from leader.admin.reconfigure.purge import purge_server
+from leader.admin.reconfigure.replicas import refuse_in_replica
+from leader.admin.reconfigure.restore import restore_plan
+from leader.admin.reconfigure.setting_host import LocalSettingHost
+from leader.admin.reconfigure.ssh import connect, serve_requests
+from leader.admin.setup.tokens import encode_token
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS, format_duration
 from leader.base.plurals import format_count
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
+from leader.display.progress import ProgressDisplay
 from leader.election.configuration import compatibility_key
 from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.errors import Refused, UsageError
-from leader.reconfigure.change import QuorumChangeExecutor
-from leader.reconfigure.cluster_state import read_cluster_state
-from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, read_config_file
-from leader.reconfigure.plan import QuorumChangePlan, make_plan
-from leader.reconfigure.preflight import join_files
-from leader.reconfigure.purge import purge_server
-from leader.reconfigure.replicas import refuse_in_replica
-from leader.reconfigure.restore import restore_plan
-from leader.reconfigure.setting_host import LocalSettingHost
-from leader.reconfigure.ssh import connect, serve_requests
 from leader.redis_client.client import REQUEST_TIMEOUT_NS
 from leader.redis_client.fanout import request_all
 from leader.redis_client.problems import RedisProblem
-from leader.setup.tokens import encode_token
-from leader.tui.progress import ProgressDisplay
 
 AddressArguments = Annotated[
     list[str] | None,

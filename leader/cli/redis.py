@@ -2,8 +2,8 @@
 
 import typer
 
+from leader.admin.setup.redis_server import exec_server
 from leader.config.load import load_for_redis_server
-from leader.setup.redis_server import exec_server
 
 
 def redis(

@@ -19,15 +19,20 @@ from functools import cache
 from pathlib import Path
 
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
-from leader.cron.container.scheduler_file import find_scheduler_crontab
-from leader.cron.daemon import cron_time_zone, has_unknown_scheduler
-from leader.cron.dialects import OTHER, SYSTEMD
-from leader.cron.host import local_host, may_claim_jobs
-from leader.cron.scanner import CrontabScanner
-from leader.cron.time_zones import machine_zone, zone_variable
 from leader.doctor.crontab import critical_problems
-from leader.inventory.version_reader import read_versions, scanned_versions
-from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, encode_inventory, encode_versions
+from leader.jobs.crontab.container.scheduler_file import find_scheduler_crontab
+from leader.jobs.crontab.daemon import cron_time_zone, has_unknown_scheduler
+from leader.jobs.crontab.dialects import OTHER, SYSTEMD
+from leader.jobs.crontab.host import local_host, may_claim_jobs
+from leader.jobs.crontab.scanner import CrontabScanner
+from leader.jobs.crontab.time_zones import machine_zone, zone_variable
+from leader.jobs.inventory.version_reader import read_versions, scanned_versions
+from leader.jobs.inventory.wire import (
+    MAX_INVENTORY_BYTES,
+    decode_inventory,
+    encode_inventory,
+    encode_versions,
+)
 from leader.model.inventory import (
     SCAN_TIMEOUT_S,
     CrontabInventory,

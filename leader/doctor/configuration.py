@@ -15,8 +15,8 @@ from pathlib import Path
 from leader.base.setting_commands import format_list_arguments
 from leader.config.model import Config
 from leader.config.table import format_value
-from leader.cron.host import is_user
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.jobs.crontab.host import is_user
 from leader.problems.programs import DEFAULT_PATH, missing_program_error
 
 NEVER_LEADS = "the health check always fails, so this node cannot lead"

@@ -6,8 +6,9 @@ from difflib import get_close_matches
 
 from leader.base.setting_commands import add_job_user_command, observe_election_advice
 from leader.base.shell_parser import ShellToken, SourceMappedText, TextEdit
-from leader.cron.guard_coverage import IncompleteCrontabGuard
-from leader.cron.guarded_lines import (
+from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
+from leader.jobs.crontab.guard_coverage import IncompleteCrontabGuard
+from leader.jobs.crontab.guarded_lines import (
     COMMANDS,
     GUARDS,
     OTHER_COMMANDS,
@@ -18,9 +19,8 @@ from leader.cron.guarded_lines import (
     local_commands,
     started_programs,
 )
-from leader.cron.parser import CrontabLine, ParsedCrontab
-from leader.cron.syntax import ONCE_SHELL
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
+from leader.jobs.crontab.syntax import ONCE_SHELL
 
 SETTINGS_OF_COMPOUND = re.compile(
     r"(?:LEADER_\w+=[\w./-]+[ \t]+)*LEADER_\w+=[\w./-]+"

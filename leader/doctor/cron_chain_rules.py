@@ -14,13 +14,13 @@ from leader.base import clock
 from leader.base.durations import HOUR_MS, format_duration
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.cron.inventory_lines import schedule_text, to_schedule
-from leader.cron.job_lines import cron_root
-from leader.cron.parser import CrontabLine, ParsedCrontab
-from leader.cron.time_zones import machine_zone, named_zone
 from leader.doctor import DoctorFinding
 from leader.doctor.cron_problem import CRITICAL, WARNING
-from leader.jobs.line_name import job_name_for_line
+from leader.guards.line_name import job_name_for_line
+from leader.jobs.crontab.inventory_lines import schedule_text, to_schedule
+from leader.jobs.crontab.job_lines import cron_root
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
+from leader.jobs.crontab.time_zones import machine_zone, named_zone
 from leader.model.runs import JobKey
 from leader.model.schedule import MAX_SEARCH_MS, Schedule, TimeZone
 from leader.problems.model import list_names

@@ -8,13 +8,13 @@ from itertools import takewhile
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.paths import choose_client_socket
 from leader.base.shell_parser import SimpleShellCommand, TextEdit
-from leader.cron.acceptance import ignores_malformed_file, malformed_lines
-from leader.cron.crontab_file import CrontabFile
-from leader.cron.dialects import CronDialect, fires_within, schedules_overlap
-from leader.cron.guarded_lines import ASSIGNMENT, command_name, local_commands, simple_commands
-from leader.cron.parser import CrontabLine, IndexedJobLine, JobIndex, ParsedCrontab
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 from leader.doctor.cron_result_rules import TESTS
+from leader.jobs.crontab.acceptance import ignores_malformed_file, malformed_lines
+from leader.jobs.crontab.crontab_file import CrontabFile
+from leader.jobs.crontab.dialects import CronDialect, fires_within, schedules_overlap
+from leader.jobs.crontab.guarded_lines import ASSIGNMENT, command_name, local_commands, simple_commands
+from leader.jobs.crontab.parser import CrontabLine, IndexedJobLine, JobIndex, ParsedCrontab
 
 CODE = "crontab-same-job"
 RENAME = "give it its own name at the start of the line: LEADER_JOB=NAME COMMAND"

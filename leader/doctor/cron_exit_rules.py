@@ -11,10 +11,10 @@ from leader.base.shell_parser import (
     SimpleShellCommand,
     TextEdit,
 )
-from leader.cron.guarded_lines import ParsedShellLine, command_name, program_words, simple_commands
-from leader.cron.parser import ParsedCrontab
 from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
 from leader.doctor.cron_result_rules import HIDDEN_FAILURE, TESTS
+from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, program_words, simple_commands
+from leader.jobs.crontab.parser import ParsedCrontab
 
 CODE = "crontab-exit-code"
 FOLLOW_UP_PROGRAMS = {

@@ -9,15 +9,18 @@ from pathlib import PurePath
 
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
-from leader.cron.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
-from leader.cron.container.schedule_spelling import spelling_hint
-from leader.cron.crontab_file import UTF16_MARKS, has_cr_line_endings
-from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect, empty_ranges
-from leader.cron.guard_coverage import HARMLESS
-from leader.cron.guarded_lines import WRAPPERS
-from leader.cron.inventory_lines import schedule_text
-from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
-from leader.cron.parser import (
+from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
+from leader.doctor.cron_shell_rules import BASH_BUILTINS
+from leader.doctor.schedule_spelling import spelling_hint
+from leader.guards.start import BUILT_IN
+from leader.jobs.crontab.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
+from leader.jobs.crontab.crontab_file import UTF16_MARKS, has_cr_line_endings
+from leader.jobs.crontab.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect, empty_ranges
+from leader.jobs.crontab.guard_coverage import HARMLESS
+from leader.jobs.crontab.guarded_lines import WRAPPERS
+from leader.jobs.crontab.inventory_lines import schedule_text
+from leader.jobs.crontab.ownership import SYSTEM, crontab_owner, crontab_user
+from leader.jobs.crontab.parser import (
     ARGUMENT_START,
     PASTED_CHARACTER,
     PASTED_CHARACTERS,
@@ -25,10 +28,7 @@ from leader.cron.parser import (
     CrontabLine,
     ParsedCrontab,
 )
-from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
-from leader.doctor.cron_shell_rules import BASH_BUILTINS
-from leader.jobs.start import BUILT_IN
+from leader.jobs.crontab.syntax import BAD_OPTION, InvalidCrontabLine
 
 COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")
 PORTABLE_FIELD = re.compile(r"[\w*,/-]*")

@@ -4,8 +4,9 @@ import re
 from collections.abc import Iterator
 
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
-from leader.cron.guard_coverage import executed_commands
-from leader.cron.guarded_lines import (
+from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
+from leader.jobs.crontab.guard_coverage import executed_commands
+from leader.jobs.crontab.guarded_lines import (
     GUARDS,
     ParsedShellLine,
     command_name,
@@ -15,9 +16,8 @@ from leader.cron.guarded_lines import (
     simple_commands,
     started_programs,
 )
-from leader.cron.parser import CrontabLine, ParsedCrontab
-from leader.cron.syntax import ONCE_SHELL
-from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
+from leader.jobs.crontab.syntax import ONCE_SHELL
 
 SILENT_COMMANDS = {
     *("", "set", "export", "sleep", "umask", ".", "source", "[["),

@@ -8,10 +8,16 @@ from typing import NamedTuple
 
 from leader.api.job_settings import LOCK
 from leader.base.shell_parser import SimpleShellCommand
-from leader.cron.crontab_file import CrontabFile
-from leader.cron.guarded_lines import WRAPPERS, ParsedShellLine, command_name, program_name, simple_commands
-from leader.cron.parser import CrontabLine, ParsedCrontab
 from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
+from leader.jobs.crontab.crontab_file import CrontabFile
+from leader.jobs.crontab.guarded_lines import (
+    WRAPPERS,
+    ParsedShellLine,
+    command_name,
+    program_name,
+    simple_commands,
+)
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
 # These match flock's options, joined by spaces. Source: flock(1).
 GIVES_UP = re.compile(r"(?:^| )(?:-[a-z]*[nw]|--(?:nb|nonblock|wait|timeout))")

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from leader.base.immutable import immutable
 from leader.base.shell_parser import TextEdit
-from leader.cron.parser import CrontabLine, ParsedCrontab
 from leader.doctor import FindingSeverity
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
 CRITICAL, WARNING, INFO = FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO
 USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -5,7 +5,9 @@ from collections.abc import Iterator
 
 from leader.api.job_settings import MAX_RUN
 from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
-from leader.cron.guarded_lines import (
+from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.doctor.cron_result_rules import HIDDEN_FAILURE
+from leader.jobs.crontab.guarded_lines import (
     LeaderCommandArguments,
     ParsedShellLine,
     command_name,
@@ -13,9 +15,7 @@ from leader.cron.guarded_lines import (
     program_words,
     simple_commands,
 )
-from leader.cron.parser import ParsedCrontab
-from leader.doctor.cron_problem import WARNING, CrontabProblem
-from leader.doctor.cron_result_rules import HIDDEN_FAILURE
+from leader.jobs.crontab.parser import ParsedCrontab
 
 BACKGROUND_IMPACT = "the run does not wait for it, so it has no alert, retry, time limit or overlap check"
 CONTAINER_CLIENTS = {"docker", "docker-compose", "podman", "kubectl", "oc", "lxc", "incus"}

@@ -13,18 +13,18 @@ from leader.base.shell_parser import (
     SimpleShellCommand,
     TextEdit,
 )
-from leader.cron.guarded_lines import (
-    LeaderCommandArguments,
-    ParsedShellLine,
-    command_name,
-    simple_commands,
-)
-from leader.cron.parser import CrontabLine, ParsedCrontab
 from leader.doctor.cron_problem import (
     INFO,
     WARNING,
     CrontabProblem,
 )
+from leader.jobs.crontab.guarded_lines import (
+    LeaderCommandArguments,
+    ParsedShellLine,
+    command_name,
+    simple_commands,
+)
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
 HIDDEN_FAILURE = "if it fails, the run is still recorded as done, and no alert is sent"
 IDLE_SUCCESS = "a false test counts as a success and ends the alert of a failed run"

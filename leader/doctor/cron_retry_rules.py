@@ -5,10 +5,10 @@ from collections.abc import Iterator
 
 from leader.base.durations import format_duration
 from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
-from leader.cron.dialects import shortest_period_ms
-from leader.cron.guarded_lines import ParsedShellLine, command_name
-from leader.cron.parser import ParsedCrontab
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.jobs.crontab.dialects import shortest_period_ms
+from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name
+from leader.jobs.crontab.parser import ParsedCrontab
 
 HARMLESS_REDIRECT = re.compile(r"[\d&]*(?:>>.*|[<>]&(?:\d+|-)|[<>]\|?/dev/null)|2>.*")
 """Appending, copying a descriptor, /dev/null, and standard error, which is a log of all attempts anyway."""

@@ -8,13 +8,6 @@ from itertools import pairwise
 from leader.base.shell_parser import (
     TextEdit,
 )
-from leader.cron.guarded_lines import (
-    ParsedShellLine,
-    command_name,
-    simple_commands,
-)
-from leader.cron.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
-from leader.cron.syntax import ONCE_SHELL, CrontabVariable
 from leader.doctor.cron_problem import (
     CRITICAL,
     USUAL_PATH,
@@ -22,6 +15,13 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
     format_line_numbers,
 )
+from leader.jobs.crontab.guarded_lines import (
+    ParsedShellLine,
+    command_name,
+    simple_commands,
+)
+from leader.jobs.crontab.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
+from leader.jobs.crontab.syntax import ONCE_SHELL, CrontabVariable
 from leader.model.inventory import SHELL_OVERRIDDEN
 
 BASH_BUILTINS = {"source", "[[", "pushd", "popd", "shopt", "declare", "let", "disown", "mapfile"}

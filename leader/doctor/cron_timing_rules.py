@@ -5,13 +5,6 @@ from collections.abc import Iterator
 
 from leader.base.durations import format_duration
 from leader.base.shell_parser import TextEdit
-from leader.cron.dialects import NAMED, shortest_period_ms
-from leader.cron.guarded_lines import (
-    GUARDS,
-)
-from leader.cron.inventory_lines import to_schedule
-from leader.cron.parser import ParsedCrontab
-from leader.cron.time_zones import named_zone
 from leader.doctor.cron_problem import (
     CRITICAL,
     INFO,
@@ -19,6 +12,13 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
     format_line_numbers,
 )
+from leader.jobs.crontab.dialects import NAMED, shortest_period_ms
+from leader.jobs.crontab.guarded_lines import (
+    GUARDS,
+)
+from leader.jobs.crontab.inventory_lines import to_schedule
+from leader.jobs.crontab.parser import ParsedCrontab
+from leader.jobs.crontab.time_zones import named_zone
 from leader.model.schedule import UTC, Schedule, TimeZone
 
 RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\$\$")

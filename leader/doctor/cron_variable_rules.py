@@ -11,15 +11,6 @@ from leader.base.shell_parser import (
     TextEdit,
 )
 from leader.config.keys import API, JOBS, VARIABLES
-from leader.cron.guarded_lines import (
-    ASSIGNMENT,
-    WRAPPERS,
-    ParsedShellLine,
-    command_name,
-    simple_commands,
-)
-from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, CrontabLine, ParsedCrontab
-from leader.cron.syntax import ONCE_SHELL
 from leader.doctor.cron_problem import (
     CRITICAL,
     INFO,
@@ -27,6 +18,15 @@ from leader.doctor.cron_problem import (
     WARNING,
     CrontabProblem,
 )
+from leader.jobs.crontab.guarded_lines import (
+    ASSIGNMENT,
+    WRAPPERS,
+    ParsedShellLine,
+    command_name,
+    simple_commands,
+)
+from leader.jobs.crontab.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, CrontabLine, ParsedCrontab
+from leader.jobs.crontab.syntax import ONCE_SHELL
 
 ONCE_VARIABLES = ("LEADER_JOB", "LEADER_ELECTION", "LEADER_SHELL", *JOB_SETTING_OPTIONS)
 """Variables that only leader-once reads."""

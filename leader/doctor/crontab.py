@@ -4,9 +4,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from leader.base.shell_parser import TextEdit
-from leader.cron.crontab_file import CrontabFile, is_backup, load_crontab
-from leader.cron.draft import load_draft
-from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.doctor import (
     DoctorFinding,
     FindingLine,
@@ -26,6 +23,9 @@ from leader.doctor import (
 )
 from leader.doctor.cron_chain_rules import JobDefinition, job_definitions
 from leader.doctor.cron_problem import CrontabProblem, apply_edits
+from leader.jobs.crontab.crontab_file import CrontabFile, is_backup, load_crontab
+from leader.jobs.crontab.draft import load_draft
+from leader.jobs.crontab.parser import CronHostEnvironment, ParsedCrontab
 
 RULES = (
     *cron_file_rules.RULES,

@@ -1,5 +1,5 @@
-"""The commands that run jobs under a leadership: `run`, `once` and `fence`.
+"""The job layer: each scheduled run starts once, is recorded, and is made up for if it was lost.
 
-Read `run.py` first, then `once.py` or `service.py`; `fence.py` is independent. To start quickly, this package
-does not import asyncio, typer or redis.
+Read `claims/tick_claim.py` first, which decides a start, then `history/store.py`. The election and
+`leader is-leader` need none of this.
 """

@@ -15,7 +15,7 @@ BEFORE_DUE_MS = 3_000
 AFTER_DUE_MS = 10_000
 """How late a busy machine's cron may call, or 2 s less for a successor whose clock is behind.
 
-The leader confirms a minute at the same time (`missed_runs/lease_check.py`), so a planned hand-over
+The leader confirms a minute at the same time (`jobs/missed_runs/lease_check.py`), so a planned hand-over
 leaves no due run unconfirmed.
 """
 POLL_INTERVAL_S = 0.05

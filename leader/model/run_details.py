@@ -1,6 +1,6 @@
 """The facts about a run that its history entry cannot hold.
 
-`job_history/run_control.py` shares the details of its result, and `job_history/tickets.py` its ticket.
+`jobs/history/run_control.py` shares the details of its result, and `jobs/history/tickets.py` its ticket.
 """
 
 from enum import StrEnum

@@ -15,8 +15,8 @@ from leader.base import clock
 from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.cron.daemon import CronJobProcess, running_cron_jobs
-from leader.cron.guarded_lines import SHELLS
+from leader.jobs.crontab.daemon import CronJobProcess, running_cron_jobs
+from leader.jobs.crontab.guarded_lines import SHELLS
 from leader.model.handover import AFTER_DUE_MS
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.problems.model import list_names

@@ -18,7 +18,6 @@ from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
 from leader.base.snapshot import NodePauseView
-from leader.claims.coordinator import JobCoordinator
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules import successors
@@ -27,6 +26,9 @@ from leader.election.rules.events import Instant, LeadershipEndCause, StepDownRe
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import ShutdownSignal
 from leader.errors import Refused
+from leader.http_server.peers import PeerCredentials
+from leader.http_server.permissions import log_denied
+from leader.jobs.claims.coordinator import JobCoordinator
 from leader.membership.registry import NodeRegistry
 from leader.model.handover import HandoverBlackoutWindow
 from leader.model.inventory import GuardedCrontabLine
@@ -36,8 +38,6 @@ from leader.node.is_leader_jobs import describe_jobs, find_is_leader_jobs
 from leader.node.pause import NodePause, PauseBeforeExit, PauseStore
 from leader.node.running_work import RunningJobsSummary, running_work
 from leader.node.step_down import PendingStepDown, StepDownRequest
-from leader.server.peers import PeerCredentials
-from leader.server.permissions import log_denied
 
 MAX_SLEEP_S = 60.0
 """The maximum interval between checks of a pause's expiry, since the wall clock may be set."""

@@ -8,10 +8,7 @@ from leader.base import clock
 from leader.base.durations import MAX_PAUSE_MS
 from leader.base.snapshot import LeadershipHistoryView
 from leader.errors import Refused
-from leader.node.history import LeadershipHistory
-from leader.node.operator_commands import NodePauseResult, OperatorCommandHandler
-from leader.node.step_down import StepDownRequest
-from leader.server.http import (
+from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
@@ -19,10 +16,13 @@ from leader.server.http import (
     json_response,
     no_such_election,
 )
-from leader.server.peers import PeerCredentials
-from leader.server.permissions import ApiPermissions
-from leader.server.request_body import MAX_DURATION_MS, BadRequestError, JsonRequestBody, validate_name
-from leader.server.router import FeatureRoutes
+from leader.http_server.peers import PeerCredentials
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.request_body import MAX_DURATION_MS, BadRequestError, JsonRequestBody, validate_name
+from leader.http_server.router import FeatureRoutes
+from leader.node.history import LeadershipHistory
+from leader.node.operator_commands import NodePauseResult, OperatorCommandHandler
+from leader.node.step_down import StepDownRequest
 
 MAX_REASON_LENGTH = 200
 CommandHandler = Callable[..., HttpResponse]

@@ -21,17 +21,17 @@ from leader.base.durations import MILLISECOND_NS, format_duration
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
-from leader.claims.coordinator import JobCoordinator
-from leader.cron.daemon import CronJobProcess
 from leader.election.driver import ElectionDriver
 from leader.election.rules.drains import Drain, DrainPhase
 from leader.election.rules.events import Instant
 from leader.election.shutdown import ShutdownSignal, drain
 from leader.errors import Refused
+from leader.http_server.peers import PeerCredentials
+from leader.jobs.claims.coordinator import JobCoordinator
+from leader.jobs.crontab.daemon import CronJobProcess
 from leader.model.handover import POLL_INTERVAL_S
 from leader.node.is_leader_jobs import describe_jobs, still_running
 from leader.node.running_work import RunningJobsSummary
-from leader.server.peers import PeerCredentials
 
 ResultT = TypeVar("ResultT")
 

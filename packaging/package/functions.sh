@@ -100,7 +100,7 @@ start_services() {
 warn_about_pip_units() {
     [ -e /etc/systemd/system/leader-scan@.service ] || return 0
     steps=$(/usr/lib/leader/bin/python -I -c \
-        'from leader.setup.installation.system_files import change_over_command; print(change_over_command())') || return 0
+        'from leader.admin.setup.installation.system_files import change_over_command; print(change_over_command())') || return 0
     [ -z "$steps" ] ||
         echo "leader: warning: the units of an installation with pip override this package's; to change over, run: $steps" >&2
 }

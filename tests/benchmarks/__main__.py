@@ -16,7 +16,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import leader
-from leader.jobs.processes import adopt_orphans
+from leader.guards.processes import adopt_orphans
 from tests.benchmarks import surroundings
 from tests.benchmarks.plan import PROGRAMS, STEPS, Group, groups_within, select_groups, timetable
 from tests.benchmarks.results import HERE, load, load_step, save

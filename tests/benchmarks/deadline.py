@@ -13,8 +13,8 @@ import subprocess
 import sys
 import time
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from leader.errors import AgentUnreachable
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node

@@ -27,7 +27,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.nodes import THIS_CHECKOUT
 from tests.benchmarks.own import measure_failover_ms, own_cluster

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from itertools import pairwise
 from urllib.parse import urlsplit
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import own_cluster, settle

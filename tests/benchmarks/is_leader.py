@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.own import own_cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row

@@ -21,7 +21,7 @@ from typing import NamedTuple
 import psutil
 
 from leader.base.clock import now_ns
-from leader.jobs.processes import adopt_orphans
+from leader.guards.processes import adopt_orphans
 from tests.benchmarks.meter import memory
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install

@@ -18,10 +18,10 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from pathlib import Path
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.api.client import Client
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
-from leader.tui.decode import read_history
+from leader.display.decode import read_history
 from tests.benchmarks.burdens import enable_packet_loss, expect_packet_loss, run_stressors, with_slow_instance
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, print_progress, report_row

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.nodes import THIS_CHECKOUT, Cluster, Node
 from tests.benchmarks.precedence import realtime_priority
 from tests.support.agents import quorum_of

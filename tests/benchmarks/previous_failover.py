@@ -17,9 +17,9 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager
 from statistics import fmean
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.faults import subscribe
 from tests.benchmarks.nodes import POLL_S, Cluster
 from tests.benchmarks.own import TIMEOUT_S, measure_failover_ms, own_cluster

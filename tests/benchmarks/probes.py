@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import exit_code, record_value
 from tests.support.agents import Cluster, Node, Settings
 from tests.support.ports import free_port

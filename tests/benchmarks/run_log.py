@@ -19,7 +19,7 @@ from pathlib import Path
 from statistics import median
 
 from leader.base.clock import now_ns
-from leader.run_log.run_table import MAX_RUNS
+from leader.jobs.run_log.run_table import MAX_RUNS
 from tests.benchmarks.meter import memory
 from tests.benchmarks.previous_release import (
     MAX_RATIO,

@@ -15,13 +15,13 @@ from pathlib import Path
 
 from leader.base.clock import wall_ms
 from leader.base.durations import DAY_MS, MINUTE_MS
+from leader.jobs.run_log import output_table, run_table
+from leader.jobs.run_log.coverage import Period
+from leader.jobs.run_log.database import Connection, LogDatabase
+from leader.jobs.run_log.logged_run import LoggedRun
+from leader.jobs.run_log.output_table import OutputChunk, OutputClaim, OutputKey
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.output_chunks import OutputEnd
-from leader.run_log import output_table, run_table
-from leader.run_log.coverage import Period
-from leader.run_log.database import Connection, LogDatabase
-from leader.run_log.logged_run import LoggedRun
-from leader.run_log.output_table import OutputChunk, OutputClaim, OutputKey
 from tests.benchmarks.rows import OWN, Figure, report_row
 
 MINUTES = 30 * 24 * 60

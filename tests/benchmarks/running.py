@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from leader.base.clock import now_ns, utc_iso, wall_ms
-from leader.jobs.processes import kill_all
+from leader.guards.processes import kill_all
 from tests.benchmarks import surroundings
 from tests.benchmarks.plan import GRACE_S, Group, Step
 from tests.benchmarks.results import as_lines, path_of, save_step

@@ -26,8 +26,8 @@ from leader.api.transport import send_request
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import now_ns, wall_ms
 from leader.base.durations import DAY_MS, MILLISECOND_NS, MINUTE_NS, SECOND_NS
-from leader.run_log import run_table
-from leader.run_log.coverage import Period
+from leader.jobs.run_log import run_table
+from leader.jobs.run_log.coverage import Period
 from tests.benchmarks.meter import cpu_ns, memory
 from tests.benchmarks.previous_release import install_versions
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row

@@ -23,9 +23,9 @@ from pathlib import Path
 
 from redis import Redis
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
 from leader.membership.client import NodeRegistryClient

@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from leader.base.durations import SECOND_NS
-from leader.jobs.restart_policy import STABLE_NS
+from leader.guards.restart_policy import STABLE_NS
 from leader.model.services import MAX_SERVICES
 from tests.benchmarks.meter import measure_usage
 from tests.benchmarks.nodes import in_memory

@@ -23,7 +23,7 @@ from statistics import median
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.process_group import KillOnExitProcessGroup
-from leader.jobs.restart_policy import STABLE_NS
+from leader.guards.restart_policy import STABLE_NS
 from tests.benchmarks import etcd, surroundings
 from tests.benchmarks.precedence import describe_priority, realtime_priority
 from tests.benchmarks.published import DAEMON_CRASH, OTHER_NODE, SAME_NODE

@@ -24,18 +24,18 @@ from pathlib import Path
 
 from leader.base.clock import now_ns
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.page import write_page
 from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.http_server.http import json_line
 from leader.membership.entry import NodeRegistryEntry, encode
 from leader.membership.registry import NodeRegistry
 from leader.model.job_status import JobStatusReport
 from leader.problems.model import ProblemReport
-from leader.server.http import json_line
-from leader.tui.web.model import WebPageData, WebPageQuery
-from leader.tui.web.page import write_page
 from tests.benchmarks.goals import check_max, exit_code, record_value
 from tests.support.agents import short_directory
 from tests.unit.api.fakes import FakeSource, thread
-from tests.unit.tui.examples import large
+from tests.unit.display.examples import large
 
 ELECTIONS, NODES, MAX_MS = 50, 200, 400
 SIZE = f"{ELECTIONS} x {NODES}"

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import term_of
 from tests.support.cron_cluster import CronCluster, CronNode
 from tests.support.polling import until

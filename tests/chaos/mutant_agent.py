@@ -11,7 +11,7 @@ from tests.simulation.loader import MutantFinder
 from tests.simulation.mutants import MUTANTS, Mutant
 
 SLOW_STOP_MUTANT = Mutant(
-    "leader/jobs/supervisor.py",
+    "leader/guards/supervisor.py",
     "a slow stop outlives the lease",
     story="",
     old="self._slow_stop_reason or reason",

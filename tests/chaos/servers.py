@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.chaos.clocks import WallClock
 from tests.chaos.disk import fill, mount, unmount
 from tests.chaos.redis import Connection

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.chaos.faults_memory import evict
 from tests.chaos.kinds import KINDS, ServerEffect
 from tests.chaos.mutant_agent import SLOW_STOP_MUTANT

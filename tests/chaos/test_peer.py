@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.history import read_json_lines
 from tests.chaos.peer_lock import KEY
 from tests.chaos.systems import REDLOCK

@@ -6,16 +6,16 @@ from urllib.parse import quote
 
 import pytest
 
-from leader.tui.web.model import WebPageQuery
-from leader.tui.web.page import write_page
+from leader.display.web.model import WebPageQuery
+from leader.display.web.page import write_page
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import Page, browser
 from tests.support.job_api import run_job
 from tests.support.polling import until
 from tests.support.ports import free_port
-from tests.unit.tui.job_examples import JOBS, LINE
-from tests.unit.tui.test_page import DATA
+from tests.unit.display.job_examples import JOBS, LINE
+from tests.unit.display.test_page import DATA
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("chromium"), pytest.mark.timeout(180)]
 REFRESH_TIMEOUT_S = 50

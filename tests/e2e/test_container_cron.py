@@ -9,8 +9,8 @@ from contextlib import suppress
 import psutil
 import pytest
 
-from leader.cron.container.replica import AGENT_STOP_SIGNAL
-from leader.scheduler.service import KILL_GRACE_NS
+from leader.base.replica import AGENT_STOP_SIGNAL
+from leader.jobs.scheduler.service import KILL_GRACE_NS
 from tests.support.polling import until
 from tests.support.replicas import COMMAND, replica_group
 

@@ -16,8 +16,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.demo.chapters import ORDINARY_TICKS
-from leader.demo.crontab import GUARDS, ONCE
+from leader.admin.demo.chapters import ORDINARY_TICKS
+from leader.admin.demo.crontab import GUARDS, ONCE
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT
 from tests.support.polling import until

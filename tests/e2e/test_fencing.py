@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Node, ProcessResult, Settings, quorum_of, short_directory, term_of
 from tests.support.fences import environment
 from tests.support.lone import standalone_node

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.cron.dialects import DEBIAN
-from leader.cron.execution.job_context import cron_environment
-from leader.cron.job_lines import read_job_lines
 from leader.errors import Refused
-from leader.jobs.crontab_shell import current_user
-from leader.jobs.line_name import job_name_for_line
+from leader.guards.crontab_shell import current_user
+from leader.guards.line_name import job_name_for_line
+from leader.jobs.crontab.dialects import DEBIAN
+from leader.jobs.crontab.execution.job_context import cron_environment
+from leader.jobs.crontab.job_lines import read_job_lines
 from leader.model.job_status import JobStatus
 from tests.e2e import terminal as terminals
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory

@@ -20,7 +20,7 @@ from uuid import uuid4
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
 from tests.integration.long_leases import long_lease_cluster
 from tests.support import processes
@@ -407,7 +407,7 @@ def test_shell_builtin_as_command_exits_127_on_every_node(cluster: Cluster, job:
 
 AS_USER = """
 import os, sys, warnings  # needed to start a program, and this user may not be able to read it
-from leader.jobs.once import main
+from leader.guards.once import main
 os.setgid({gid}); os.setgroups({groups}); os.setuid({uid})
 sys.exit(main(list({words})))
 """

@@ -22,7 +22,7 @@ each_command = pytest.mark.parametrize("name", COMMANDS)
 
 LIMITED = """
 import os, resource, sys
-import leader.__main__, leader.fastpath, leader.jobs.fence, leader.jobs.once, leader.jobs.run
+import leader.__main__, leader.fastpath, leader.guards.fence, leader.guards.once, leader.guards.run
 os.setgroups([{group}]); os.setgid(65534); os.setuid(65534)
 resource.setrlimit(resource.{limit}, ({value}, {value}))
 sys.argv = ["leader", *{words}]

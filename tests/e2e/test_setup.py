@@ -174,7 +174,7 @@ def test_setup_fails_if_redis_server_cannot_start(nodes: list[Shell]) -> None:
 def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) -> None:
     """Primary, secondary and IPv6 addresses count; neighbours do not, although they can be bound."""
     own, others = ["10.1.0.1", "10.1.0.2", "fd00::1", "fd00::2"], ["10.1.0.3", "fd00::3", UNUSED_ADDRESS]
-    program = f"from leader.setup.addresses import *; print(*filter(local_addresses, {own + others}))"
+    program = f"from leader.admin.setup.addresses import *; print(*filter(local_addresses, {own + others}))"
     answer = nodes[0].run(f"""
         ip link add lan type veth peer name far; ip link set lan up; ip link set far up
         for n in 1 2; do ip address add 10.1.0.$n/24 dev lan; ip address add fd00::$n/64 dev lan nodad; done

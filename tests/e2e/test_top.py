@@ -14,7 +14,7 @@ from uuid import uuid4
 
 import pytest
 
-from leader.tui.top.app import OFFLINE_MESSAGE
+from leader.display.top.app import OFFLINE_MESSAGE
 from tests.e2e.released import PREVIOUS_RELEASE, shared_release
 from tests.e2e.terminal import Terminal, on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
@@ -30,7 +30,7 @@ pytestmark = [pytest.mark.xdist_group("agents"), pytest.mark.needs("tmux")]
 
 WITHOUT_POLLING = """
 from leader.__main__ import main
-from leader.tui.top import following
+from leader.display.top import following
 assert following.REFRESH_S
 following.REFRESH_S = 3600
 main()

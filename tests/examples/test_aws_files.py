@@ -6,7 +6,7 @@ import re
 import pytest
 
 from leader.base.durations import SECOND_MS
-from leader.jobs.options import parse_duration_option
+from leader.guards.options import parse_duration_option
 from tests.support.user_data import EXAMPLE, NODE, node_user_data, require_loopback
 
 README = EXAMPLE / "README.md"

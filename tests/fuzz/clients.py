@@ -13,11 +13,11 @@ from typing import Any
 import h11
 
 from leader.base.event_bus import EventListener
-from leader.server.connection import HttpConnection
-from leader.server.http import HttpRequest, HttpResponse, Unsubscribe
-from leader.server.limits import FairRequestScheduler, HttpServerLimits
-from leader.server.peers import PeerCredentials
-from leader.server.router import Router
+from leader.http_server.connection import HttpConnection
+from leader.http_server.http import HttpRequest, HttpResponse, Unsubscribe
+from leader.http_server.limits import FairRequestScheduler, HttpServerLimits
+from leader.http_server.peers import PeerCredentials
+from leader.http_server.router import Router
 
 MAX_BUFFERED_BYTES = 200_000
 """Max bytes that one connection may buffer, for any input."""

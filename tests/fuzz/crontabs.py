@@ -8,15 +8,15 @@ from dataclasses import replace
 from random import Random
 
 from leader.base.shell_parser import ShellSyntaxError, SourceMappedText
-from leader.cron.crontab_file import CrontabFile
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN
-from leader.cron.draft import load_draft
-from leader.cron.file_scan import CrontabFileScanner
-from leader.cron.guarded_lines import parse_script, simple_commands
-from leader.cron.parser import ParsedCrontab
-from leader.cron.resolve import resolve_call
 from leader.doctor import crontab as doctor
-from leader.inventory.wire import decode_inventory, encode_inventory
+from leader.jobs.crontab.crontab_file import CrontabFile
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN
+from leader.jobs.crontab.draft import load_draft
+from leader.jobs.crontab.file_scan import CrontabFileScanner
+from leader.jobs.crontab.guarded_lines import parse_script, simple_commands
+from leader.jobs.crontab.parser import ParsedCrontab
+from leader.jobs.crontab.resolve import resolve_call
+from leader.jobs.inventory.wire import decode_inventory, encode_inventory
 from leader.model.inventory import CrontabInventory
 from leader.model.schedule import UTC
 from tests.unit.doctor.crontab_cases import HOST

@@ -13,15 +13,15 @@ from types import SimpleNamespace
 from leader.api.job_settings import JOB_SETTINGS
 from leader.api.transport import build_request
 from leader.base import clock
-from leader.job_history.run_control import JobRunControl
-from leader.job_history.store import JobHistoryStore
-from leader.job_history.tickets import TICKET_SCHEMA
-from leader.job_history.waiting.routes import register_turn_route
-from leader.job_history.waiting.service import RunTurnService
+from leader.http_server.router import Router
+from leader.jobs.history.run_control import JobRunControl
+from leader.jobs.history.store import JobHistoryStore
+from leader.jobs.history.tickets import TICKET_SCHEMA
+from leader.jobs.waiting.routes import register_turn_route
+from leader.jobs.waiting.service import RunTurnService
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import RunRecord, RunState
 from leader.records.table import ReplicatedRecordTable
-from leader.server.router import Router
 from tests.fuzz import clients
 from tests.fuzz.peers import mutated
 from tests.fuzz.runs import FuzzFailure

@@ -12,15 +12,15 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from leader.base import clock
-from leader.run_log.coverage import Period
-from leader.run_log.database import LogUnavailableError
-from leader.run_log.logged_run import LoggedRun
-from leader.run_log.output_log import OutputRequest
-from leader.run_log.output_table import OutputChunk, OutputKey
-from leader.run_log.peers import compress, decode_message
-from leader.run_log.run_table import ExportedRun, RunQuery
-from leader.tui.logged_runs import listing_notes, logged_run_table
-from leader.tui.table import format_plain
+from leader.display.logged_runs import listing_notes, logged_run_table
+from leader.display.table import format_plain
+from leader.jobs.run_log.coverage import Period
+from leader.jobs.run_log.database import LogUnavailableError
+from leader.jobs.run_log.logged_run import LoggedRun
+from leader.jobs.run_log.output_log import OutputRequest
+from leader.jobs.run_log.output_table import OutputChunk, OutputKey
+from leader.jobs.run_log.peers import compress, decode_message
+from leader.jobs.run_log.run_table import ExportedRun, RunQuery
 from tests.fuzz.clients import VALUES
 from tests.fuzz.runs import FuzzFailure
 from tests.support.run_log import FakePubSubServer, log_nodes

@@ -7,10 +7,10 @@ from typing import Any
 from leader.base.durations import DAY_MS
 from leader.base.sanitize import is_valid_name
 from leader.base.validators import require_strings
-from leader.claims import wire as jobs_wire
-from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.election import wire
 from leader.election.rules.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
+from leader.jobs.claims import wire as jobs_wire
+from leader.jobs.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.membership.reader import read_index
 
 CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]

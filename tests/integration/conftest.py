@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import LeaseTestClient, lease_client, servers
 from tests.integration.long_leases import ENDLESS_LEASE_S, RESTART_LEASE_S, long_lease_cluster
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory

@@ -8,7 +8,7 @@ from typing import Any
 
 import redis
 
-from leader.demo.local_servers import LocalRedisServers, SocketKind
+from leader.admin.demo.local_servers import LocalRedisServers, SocketKind
 from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import (

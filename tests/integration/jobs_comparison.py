@@ -14,12 +14,12 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
-from leader.claims import redis_calls
-from leader.claims.redis_calls import call_jobs
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest
+from leader.jobs.claims import redis_calls
+from leader.jobs.claims.redis_calls import call_jobs
 from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import raise_on_error

@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 from enum import Enum, auto
 
-from leader.claims.runs import (
+from leader.election.rules.calls import LeaseState
+from leader.jobs.claims.runs import (
     ClaimScheduledRun,
     ConfirmHolder,
     JobRunsRedisRequest,
     ReadRuns,
     RunOperationVerdict,
 )
-from leader.election.rules.calls import LeaseState
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from tests.simulation.instance import InstanceSnapshot, ModelInstance, ScriptResult
 

@@ -11,14 +11,6 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import TypeVar
 
-from leader.claims.runs import (
-    ClaimScheduledRun,
-    ClaimTableLimit,
-    ConfirmHolder,
-    JobRunsRedisRequest,
-    ReadRuns,
-    ReportRunOutcome,
-)
 from leader.election.rules.calls import (
     MAX_TERM,
     LeaseHolder,
@@ -28,6 +20,14 @@ from leader.election.rules.calls import (
     ObserveLease,
     ReleaseLease,
     TakeLease,
+)
+from leader.jobs.claims.runs import (
+    ClaimScheduledRun,
+    ClaimTableLimit,
+    ConfirmHolder,
+    JobRunsRedisRequest,
+    ReadRuns,
+    ReportRunOutcome,
 )
 from leader.model.runs import RunRecord, RunState
 from tests.integration.sequences import ServerFault

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, ReleaseLease, TakeLease
 from leader.redis_client.client import RedisServerClient
 from tests.integration.instances_on_servers import LeaseTestClient, holder

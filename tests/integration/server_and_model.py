@@ -3,7 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import back_up, replication_id
 from tests.integration.sequences import ServerFault
 from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance

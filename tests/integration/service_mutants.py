@@ -21,16 +21,18 @@ SLOW_STOP = "self._slow_stop_reason = self._slow_stop_reason or reason"
 AWAIT_ORPHANS = "self._awaited_orphans = processes.children()"
 MUTANTS = {
     "slow-stop-ignores-the-lease": ServiceMutant(
-        "leader/jobs/supervisor.py", SLOW_STOP, f"{SLOW_STOP}; self._policy.until_ns = 2**62"
+        "leader/guards/supervisor.py", SLOW_STOP, f"{SLOW_STOP}; self._policy.until_ns = 2**62"
     ),
     "slow-stop-closes-its-guard": ServiceMutant(
-        "leader/jobs/supervisor.py", SLOW_STOP, f"{SLOW_STOP}; self._lease.close_guard()"
+        "leader/guards/supervisor.py", SLOW_STOP, f"{SLOW_STOP}; self._lease.close_guard()"
     ),
     "orphans-ignore-the-lease": ServiceMutant(
-        "leader/jobs/service_supervisor.py", AWAIT_ORPHANS, f"{AWAIT_ORPHANS}; self._policy.until_ns = 2**62"
+        "leader/guards/service_supervisor.py",
+        AWAIT_ORPHANS,
+        f"{AWAIT_ORPHANS}; self._policy.until_ns = 2**62",
     ),
     "orphans-have-no-guard": ServiceMutant(
-        "leader/jobs/service_supervisor.py", AWAIT_ORPHANS, f"{AWAIT_ORPHANS}; self._lease.close_guard()"
+        "leader/guards/service_supervisor.py", AWAIT_ORPHANS, f"{AWAIT_ORPHANS}; self._lease.close_guard()"
     ),
     "silence-extends-the-lease": ServiceMutant(
         "leader/api/lease_policy.py",
@@ -41,10 +43,10 @@ MUTANTS = {
         "leader/api/lease_policy.py", "if self._has_guard:\n", "if True:\n"
     ),
     "lock-is-not-checked": ServiceMutant(
-        "leader/jobs/service.py", "elif not self._lock.try_acquire():", "elif False:"
+        "leader/guards/service.py", "elif not self._lock.try_acquire():", "elif False:"
     ),
     "command-does-not-inherit-the-lock": ServiceMutant(
-        "leader/jobs/service_lock.py", "os.set_inheritable(descriptor, True)", "pass"
+        "leader/guards/service_lock.py", "os.set_inheritable(descriptor, True)", "pass"
     ),
 }
 

@@ -12,16 +12,16 @@ from typing import Any
 import pytest
 import redis
 
+from leader.admin.demo.local_servers import LocalRedisServers
+from leader.admin.reconfigure.purge import purge_server
 from leader.agent.subscription import subscribe_to_cluster
-from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import CLAIM_TABLE_LIMIT, ClaimScheduledRun, JobRunsRedisRequest, ReadRuns
 from leader.cli.main import main
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import ObserveLease, TakeLease
 from leader.errors import Refused
+from leader.jobs.claims.redis_calls import call_jobs
+from leader.jobs.claims.runs import CLAIM_TABLE_LIMIT, ClaimScheduledRun, JobRunsRedisRequest, ReadRuns
 from leader.membership.client import forget_on_server
 from leader.model.runs import RunRecord, RunState
-from leader.reconfigure.purge import purge_server
 from leader.records.redis_calls import read_record_stamps
 from leader.redis_client import pubsub
 from leader.redis_client.endpoint import RedisCredentials

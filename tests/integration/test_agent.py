@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules import successors
 from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
 from tests.support.agents import Cluster, Node, hung, term_of

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import LEASE_S, Node, Settings
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until

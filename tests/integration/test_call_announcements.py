@@ -7,9 +7,9 @@ import pytest
 import redis
 
 from leader.base.clock import wall_ms
-from leader.cron_failover.state_file import FILE_NAME
-from leader.cron_failover.waiting_calls import CallAnnouncement, WaitingCall
-from leader.cron_failover.wire import encode_calls
+from leader.jobs.cron_failover.state_file import FILE_NAME
+from leader.jobs.cron_failover.waiting_calls import CallAnnouncement, WaitingCall
+from leader.jobs.cron_failover.wire import encode_calls
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.job_api import run_job

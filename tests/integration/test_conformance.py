@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseOperationResult,

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     Cluster,

@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
-from leader.catch_up.data_epochs import read_data_epoch
-from leader.catch_up.evidence import DataEpoch
-from leader.demo.local_servers import LocalRedisServers
+from leader.jobs.catch_up.data_epochs import read_data_epoch
+from leader.jobs.catch_up.evidence import DataEpoch
 from tests.integration.instances_on_servers import TIMEOUT_NS, back_up, lease_client
 
 HOUR_MS = 3_600_000

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import wall_ms
 from leader.cli.doctor import check_configuration
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.wire import registration_digest
 from leader.membership.entry import NodeRegistryEntry, encode
 from leader.redis_client.error_replies import MINIMAL_ACL

@@ -11,8 +11,8 @@ import pytest
 
 from leader.cli.crontab_files import find_crontabs
 from leader.cli.crontabs import doctor_host
-from leader.cron.dialects import BUSYBOX as BUSYBOXS
-from leader.cron.dialects import (
+from leader.jobs.crontab.dialects import BUSYBOX as BUSYBOXS
+from leader.jobs.crontab.dialects import (
     DEBIAN,
     LSB_DEBIAN,
     CronDialect,
@@ -20,7 +20,7 @@ from leader.cron.dialects import (
     parse_schedule,
     uses_lsb_names,
 )
-from leader.cron.parser import CronHostEnvironment
+from leader.jobs.crontab.parser import CronHostEnvironment
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.cron import minutes_of_busybox, refused_by_debian
 from tests.support.doctor import check_file, check_text

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers, SocketKind
+from leader.admin.demo.local_servers import LocalRedisServers, SocketKind
 from leader.errors import RedisServerUnusableError
 from tests.integration.instances_on_servers import admin, servers
 from tests.support.polling import until
@@ -25,7 +25,7 @@ WITHIN_S = 10
 OWNER = """
 import sys, time
 from pathlib import Path
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 quorum = LocalRedisServers(Path(sys.argv[1]), 3, program=Path(sys.argv[2]))
 quorum.start()
 quorum.hang(1)

@@ -11,8 +11,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.demo import dev_quorum as dev
-from leader.demo.dev_quorum import DevRedisServersHandle, join_dev_quorum, locked
+from leader.admin.demo import dev_quorum as dev
+from leader.admin.demo.dev_quorum import DevRedisServersHandle, join_dev_quorum, locked
 from leader.errors import RedisServerUnusableError
 from tests.support.agents import short_directory
 from tests.support.polling import until
@@ -25,7 +25,7 @@ ROOT = Path(__file__).parents[2]
 AGENT = """
 import sys, time
 from pathlib import Path
-from leader.demo.dev_quorum import join_dev_quorum
+from leader.admin.demo.dev_quorum import join_dev_quorum
 quorum = join_dev_quorum(Path(sys.argv[1]))
 print("joined", flush=True)
 time.sleep(600)

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
-from leader.demo.local_servers import LocalRedisServers
 from tests.faults.proxy import Fault
 from tests.faults.wall import ProxyGroup, wall
 from tests.support.agents import (

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.polling import until
 from tests.support.processes import running

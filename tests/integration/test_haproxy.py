@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, always, until
 from tests.support.ports import fetch, free_port, serving

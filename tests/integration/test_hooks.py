@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     Cluster,

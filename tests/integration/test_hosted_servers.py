@@ -4,8 +4,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leader.catch_up.data_epochs import read_data_epoch
 from leader.election.rules.calls import ObserveLease
+from leader.jobs.catch_up.data_epochs import read_data_epoch
 from leader.redis_client.problems import RedisRefusalError, RedisRequestError
 from tests.integration.instances_on_servers import TIMEOUT_NS, admin, lease_client, servers
 from tests.integration.test_instances_jobs import ask, claim

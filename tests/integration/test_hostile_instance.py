@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.meter import memory
 from tests.faults.hostile import (
     REPLY_GENERATORS,

@@ -2,15 +2,15 @@
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
+from leader.admin.reconfigure.purge import purge_server
 from leader.base import clock
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import (
     LeaseState,
     ObserveLease,
     RawNodeRegistryEntry,
 )
 from leader.membership.client import forget_on_server
-from leader.reconfigure.purge import purge_server
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     TIMEOUT_NS,

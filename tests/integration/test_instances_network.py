@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.notifications import publish_announcement
 from leader.election.rules.calls import (
     MAX_TERM,

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
 from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.config.load import from_document
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import ObserveLease
 from leader.redis_client import fanout, pubsub
 from leader.redis_client.connection import RedisConnection

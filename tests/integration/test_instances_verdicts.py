@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import (
     MAX_TERM,
     LeaseRecordVersion,

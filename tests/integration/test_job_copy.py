@@ -5,11 +5,11 @@ import json
 import pytest
 import redis
 
+from leader.admin.reconfigure.job_copy import copy_jobs
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import wall_ms
 from leader.config.load import from_document
 from leader.model.runs import MAX_STORED_RUNS
-from leader.reconfigure.job_copy import copy_jobs
 from tests.support.agents import quorum_of
 
 JOBS_KEY = "leader:test:jobs"

@@ -9,8 +9,8 @@ import pytest
 
 from leader.api.run_reporting import JobRunLivenessConnection
 from leader.base.capacity import MAX_JOBS
-from leader.claims.runs import CLAIM_TABLE_LIMIT
 from leader.errors import Refused
+from leader.jobs.claims.runs import CLAIM_TABLE_LIMIT
 from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import claim, operate, request, run_job, status_of

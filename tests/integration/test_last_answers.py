@@ -5,17 +5,17 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.agent import Agent
 from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.base import clock
 from leader.config.load import from_document
-from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.events import StepDownRequested
 from leader.election.shutdown import ShutdownPlan
+from leader.http_server.peers import PeerCredentials
 from leader.node.step_down import StepDownRequest
 from leader.redis_client.factory import make_instances
-from leader.server.peers import PeerCredentials
 from tests.integration.long_leases import seed_released_lease_async
 from tests.support.polling import eventually
 

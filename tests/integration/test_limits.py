@@ -14,8 +14,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.meter import cpu_ns, memory
 from tests.support.agents import Node, Settings, term_of
 from tests.support.lone import standalone_node

@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.dev_quorum import locked
 from leader.api.process_lock import ProcessLock
 from leader.base.files import FileLock, check_directory_owner, open_regular_file, replace
-from leader.demo.dev_quorum import locked
 from leader.election.store import TermStore, make_directory
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.jobs.fence import HighestFencingTokenFile
+from leader.guards.fence import HighestFencingTokenFile
+from leader.http_server.binding import bind_socket
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.pause import NodePause, PauseStore
-from leader.server.binding import bind_socket
 from tests.support.lone import standalone_node
 from tests.support.node import Settings
 

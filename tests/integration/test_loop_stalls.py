@@ -28,19 +28,19 @@ from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.clock import wall_ms
 from leader.base.durations import DAY_MS
 from leader.base.steps import run_at_once
-from leader.catch_up import owed_lines
 from leader.config.load import from_document
 from leader.election.shutdown import ShutdownPlan
+from leader.http_server.binding import bind_socket
+from leader.http_server.http import json_line
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.router import Router
+from leader.http_server.server import ApiServer
+from leader.jobs.catch_up import owed_lines
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.output_chunks import MAX_CHUNK_BYTES
 from leader.model.run_log import MAX_LISTED_RUNS
 from leader.model.runs import MAX_STORED_RUNS, RunState
 from leader.redis_client.factory import make_instances
-from leader.server.binding import bind_socket
-from leader.server.http import json_line
-from leader.server.permissions import ApiPermissions
-from leader.server.router import Router
-from leader.server.server import ApiServer
 from tests.integration.long_leases import seed_released_lease_async
 from tests.support.agents import CLUSTER, quorum_of, short_directory
 from tests.support.full_cluster import full_crontab, full_histories, job_name

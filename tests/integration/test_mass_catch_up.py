@@ -11,7 +11,7 @@ import pytest
 
 from leader.base.clock import now_ns, wall_ms
 from leader.base.durations import SECOND_NS
-from leader.jobs.crontab_shell import current_user
+from leader.guards.crontab_shell import current_user
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.inventories import CrontabTree

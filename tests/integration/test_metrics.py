@@ -10,8 +10,8 @@ import pytest
 from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S

@@ -13,8 +13,8 @@ from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
-from leader.server.http import HttpRequest, headers_of
-from leader.server.peers import PeerCredentials
+from leader.http_server.http import HttpRequest, headers_of
+from leader.http_server.peers import PeerCredentials
 from tests.support.agents import Node, Settings
 from tests.support.logged_jobs import listed_jobs
 from tests.support.lone import standalone_node

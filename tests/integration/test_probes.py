@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until

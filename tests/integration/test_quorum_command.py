@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
+from leader.admin.reconfigure.job_copy import copy_jobs
 from leader.base.clock import wall_ms
 from leader.base.durations import SECOND_NS
-from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.config.load import from_document
-from leader.demo.local_servers import LocalRedisServers
 from leader.errors import Refused
+from leader.jobs.claims.redis_calls import call_jobs
+from leader.jobs.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.model.runs import RunRecord, RunState
-from leader.reconfigure.job_copy import copy_jobs
 from leader.redis_client.fanout import request_all
 from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.fake_ssh import connect_by_fake_ssh

@@ -2,10 +2,10 @@
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
-from leader.demo.local_servers import LocalRedisServers
 from leader.records import redis_calls
 from leader.records.model import SharedRecord, SharedRecordRequest
 from leader.records.redis_calls import call_records, read_record_stamps

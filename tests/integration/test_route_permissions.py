@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.job_history.routes import ACTIONS
+from leader.jobs.history.routes import ACTIONS
 from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import PROJECT, Cluster, Node
 from tests.support.job_api import run_job

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import LONG_LEASE_S, RESTART_LEASE_S, long_lease_cluster
 from tests.support.agents import Cluster, Node, hang, hung, term_of
 from tests.support.node import Process

@@ -20,10 +20,10 @@ from leader.api.job_control import fetch_output_page, fetch_runs
 from leader.base.clock import now_ns, wall_ms
 from leader.base.durations import DAY_MS, SECOND_MS, SECOND_NS
 from leader.cli.job_log.reader import RunOutputReader
+from leader.jobs.run_log import run_table
+from leader.jobs.run_log.coverage import Period
+from leader.jobs.run_log.logged_run import LoggedRun
 from leader.model.output_chunks import LOG_TAIL_BYTES
-from leader.run_log import run_table
-from leader.run_log.coverage import Period
-from leader.run_log.logged_run import LoggedRun
 from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import Cluster, Node, term_of
 from tests.support.constrained_cluster import Constraint, constrained_cluster

@@ -10,8 +10,8 @@ pytestmark = pytest.mark.needs("root", "unshare")
 WRITE_MORE_THAN_THE_DISK = """
 import asyncio, os, shutil, sys
 from pathlib import Path
-from leader.run_log import output_table as table
-from leader.run_log.database import LogDatabase
+from leader.jobs.run_log import output_table as table
+from leader.jobs.run_log.database import LogDatabase
 
 def add_run(db, number):
     key = table.OutputKey("job:default", str(number))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.run_log.database import MIN_FREE_MIB, TIMEOUT_S
+from leader.jobs.run_log.database import MIN_FREE_MIB, TIMEOUT_S
 from tests.e2e.released import install_release
 from tests.integration.long_leases import RESTART_LEASE_S, unstarted_cluster
 from tests.support.agents import Cluster, Node, ProcessResult, term_of

@@ -19,10 +19,10 @@ import psutil
 import pytest
 import redis
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base.clock import now_ns
 from leader.cli.main import main
-from leader.demo.local_servers import LocalRedisServers
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import lease_client

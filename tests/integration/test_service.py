@@ -10,9 +10,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from leader.jobs.restart_policy import ServiceRestartPolicy
-from leader.jobs.service_lock import ServiceLock
-from leader.jobs.service_registration import ServiceRegistration
+from leader.guards.restart_policy import ServiceRestartPolicy
+from leader.guards.service_lock import ServiceLock
+from leader.guards.service_registration import ServiceRegistration
 from leader.model.services import MAX_SERVICES
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.integration.long_leases import RESTART_LEASE_S, long_lease_cluster
@@ -264,7 +264,7 @@ def test_service_beyond_the_limit_is_refused(node: Node, copies: DaemonCopies) -
 
 HOLDS_PUBLIC_LOCK = """
 import sys
-from leader.jobs.service_lock import ServiceLock
+from leader.guards.service_lock import ServiceLock
 print(ServiceLock(sys.argv[1], "default", "worker").try_acquire(), flush=True)
 sys.stdin.read()
 """

@@ -16,9 +16,9 @@ import pytest
 
 from leader.agent.routes import make_router
 from leader.fastpath import build_request
+from leader.http_server.limits import HttpServerLimits
+from leader.http_server.permissions import ApiPermissions
 from leader.model.gap import MANUAL_NONCE_PREFIX
-from leader.server.limits import HttpServerLimits
-from leader.server.permissions import ApiPermissions
 from tests.integration.long_leases import unstarted_cluster
 from tests.support.agents import Node
 from tests.support.job_api import request, run_job

@@ -13,8 +13,8 @@ import pytest
 import redis
 
 from leader.base.clock import wall_ms
-from leader.catch_up.data_epochs import read_data_epoch
-from leader.catch_up.evidence import DataEpoch
+from leader.jobs.catch_up.data_epochs import read_data_epoch
+from leader.jobs.catch_up.evidence import DataEpoch
 from leader.model.schedule import YEAR_MS
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_MUTES, RELEASES_WITH_RECORDS

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import servers
 from tests.integration.long_leases import LONG_LEASE_S
 from tests.integration.tls_servers import tls_options

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Node, Settings, record_of
 from tests.support.lone import standalone_node

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, hung, short_directory, term_of
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until

@@ -17,17 +17,17 @@ import pytest
 from leader.base.clock import wall_ms
 from leader.base.durations import DAY_S
 from leader.cli.crontabs import doctor_host
-from leader.cron.acceptance import link_problem
-from leader.cron.crontab_file import load_crontab
-from leader.cron.detection import detect_cron
-from leader.cron.dialects import parse_schedule
-from leader.cron.execution.job_context import cron_environment
-from leader.cron.execution.manual_run import split_command
-from leader.cron.job_lines import read_job_lines
-from leader.cron.late_users import RELOAD_MARGIN_MS, last_absence_ms, loaded_by_ms
-from leader.cron.parser import CronHostEnvironment
-from leader.cron.service import read_cron_service
-from leader.inventory.reload_tracker import CronProcess
+from leader.jobs.crontab.acceptance import link_problem
+from leader.jobs.crontab.crontab_file import load_crontab
+from leader.jobs.crontab.detection import detect_cron
+from leader.jobs.crontab.dialects import parse_schedule
+from leader.jobs.crontab.execution.job_context import cron_environment
+from leader.jobs.crontab.execution.manual_run import split_command
+from leader.jobs.crontab.job_lines import read_job_lines
+from leader.jobs.crontab.late_users import RELOAD_MARGIN_MS, last_absence_ms, loaded_by_ms
+from leader.jobs.crontab.parser import CronHostEnvironment
+from leader.jobs.crontab.service import read_cron_service
+from leader.jobs.inventory.reload_tracker import CronProcess
 from leader.model.job_status import JobStatus
 from tests.integration.test_doctor_crontabs import VALID_LINE, crontabs
 from tests.packaging.machine import HOST_ROOT, SHARED, Machine, machine
@@ -272,7 +272,7 @@ def test_manual_run_has_the_command_and_environment_of_cron(
     daemon_environment = cron.node.do(f"cat /proc/{cron.node.shown(cron.unit, 'MainPID')}/environ")
     assert f"TZ={read_cron_service(cron.root).environment['TZ']}" in daemon_environment.split("\0")
     monkeypatch.setenv("LEADER_CRON_ROOT", str(cron.root))
-    monkeypatch.setattr("leader.cron.host.detect_cron", lambda: detect_cron(cron.root))
+    monkeypatch.setattr("leader.jobs.crontab.host.detect_cron", lambda: detect_cron(cron.root))
     for job, (file, user) in jobs.items():
         actual = dict(line.split("=", 1) for line in cron.output(job).splitlines())
         (line,) = read_job_lines(file, JobStatus(job))

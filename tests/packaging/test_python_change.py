@@ -27,7 +27,7 @@ def assert_runs_on(node: Machine, version: str, expected_term: int) -> None:
     node.wait_for("leader", lambda: node.succeeds(has_extension), f"the agent runs on {version}")
     wait_until_leader(node)
     assert term(node) == expected_term
-    bytecode = node.do("cd /usr/lib/leader/dist-packages/leader/demo/__pycache__; ls __init__.*")
+    bytecode = node.do("cd /usr/lib/leader/dist-packages/leader/admin/demo/__pycache__; ls __init__.*")
     assert bytecode == f"__init__.{tag}.pyc"
     assert node.do(f"leader-once -c 'LEADER_JOB={tag} echo ran' 2>&1") == "ran"
     assert tag in node.do("leader job runs")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.setup.quorum_edit import read_step, write_step
+from leader.admin.setup.quorum_edit import read_step, write_step
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, token_of
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until

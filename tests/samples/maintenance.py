@@ -8,7 +8,7 @@ from functools import partial
 
 import redis
 
-from leader.run_log.peers import compress
+from leader.jobs.run_log.peers import compress
 from tests.e2e.released import Release
 from tests.samples.outage import STEP_TIMEOUT_S, wait_for_records
 from tests.samples.recording import read_consistent_files, read_responses, run

@@ -5,7 +5,7 @@ from functools import partial
 
 import redis
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.e2e.released import Release
 from tests.samples.maintenance import JOBS_SECTION, read_messages
 from tests.samples.outage import STEP_TIMEOUT_S, wait_for_records
@@ -18,7 +18,7 @@ from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 from tests.support.services import wait_for_state
 
 AGENT = f"""
-from leader.service_failover import policy
+from leader.jobs.service_failover import policy
 policy.MAX_DRAINED_NS //= 60
 {WITHOUT_LONG_ALERT_DELAYS}"""
 """The released agent with shorter delays, which change no format."""

@@ -12,7 +12,6 @@ from types import coroutine
 from typing import Any, assert_never
 
 from leader.base.durations import MILLISECOND_NS
-from leader.cron_failover.policy import CronHandoverPolicy
 from leader.election.rules import resume
 from leader.election.rules.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
 from leader.election.rules.coordinator import (
@@ -50,6 +49,7 @@ from leader.election.rules.events import (
     TimerFired,
 )
 from leader.election.shutdown import ShutdownPlan, shut_down
+from leader.jobs.cron_failover.policy import CronHandoverPolicy
 from leader.model.runs import RunRecord
 from tests.simulation import registry
 from tests.simulation.clock import BootClock

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from leader.base.steps import run_at_once
-from leader.catch_up import service, start_file
-from leader.catch_up.evidence import DataEpoch
-from leader.catch_up.owed_line_recorder import OwedLineRecorder
-from leader.catch_up.start_reports import START_REPORT_SCHEMA
-from leader.claims.runs import JobRunsRedisRequest, ReadRuns
-from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.jobs.catch_up import service, start_file
+from leader.jobs.catch_up.evidence import DataEpoch
+from leader.jobs.catch_up.owed_line_recorder import OwedLineRecorder
+from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA
+from leader.jobs.claims.runs import JobRunsRedisRequest, ReadRuns
+from leader.jobs.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_status import MissedRunStatus
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus

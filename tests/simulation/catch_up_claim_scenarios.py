@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from leader.base.durations import DAY_MS
-from leader.claims.run_cache import MAX_CACHED_RUNS
+from leader.jobs.claims.run_cache import MAX_CACHED_RUNS
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
@@ -15,15 +15,15 @@ from tests.simulation.network import NOTICES, MessageHold
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.scenario_mutants import CAUGHT_UP, LATE, ONCE, TOLD, collect_scenarios, kills
 
-EVIDENCE = "leader/catch_up/evidence.py"
-SELECTION = "leader/catch_up/selection.py"
-SERVICE = "leader/catch_up/service.py"
-TICK_CLAIM = "leader/claims/tick_claim.py"
-CHECKS = "leader/claims/claim_checks.py"
+EVIDENCE = "leader/jobs/catch_up/evidence.py"
+SELECTION = "leader/jobs/catch_up/selection.py"
+SERVICE = "leader/jobs/catch_up/service.py"
+TICK_CLAIM = "leader/jobs/claims/tick_claim.py"
+CHECKS = "leader/jobs/claims/claim_checks.py"
 HISTORY = "leader/model/job_history.py"
-DISABLES = "leader/job_history/disables.py"
-STORE = "leader/job_history/store.py"
-COORDINATOR = "leader/claims/coordinator.py"
+DISABLES = "leader/jobs/history/disables.py"
+STORE = "leader/jobs/history/store.py"
+COORDINATOR = "leader/jobs/claims/coordinator.py"
 CLAIM, CONFIRM, READ = "claimscheduled", "confirmholder", "readruns"
 """The network's names for three kinds of requests."""
 

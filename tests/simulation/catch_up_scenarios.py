@@ -22,10 +22,10 @@ from tests.simulation.node import Node
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.scenario_mutants import CAUGHT_UP, ONCE, collect_scenarios, kills
 
-EVIDENCE = "leader/catch_up/evidence.py"
-TICK_CLAIM = "leader/claims/tick_claim.py"
-COORDINATOR = "leader/claims/coordinator.py"
-START_FILE = "leader/catch_up/start_file.py"
+EVIDENCE = "leader/jobs/catch_up/evidence.py"
+TICK_CLAIM = "leader/jobs/claims/tick_claim.py"
+COORDINATOR = "leader/jobs/claims/coordinator.py"
+START_FILE = "leader/jobs/catch_up/start_file.py"
 CATCH_UP_S = 120
 """Enough time to elect a leader, record the miss, exchange reports and start the run."""
 

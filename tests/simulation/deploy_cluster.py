@@ -7,7 +7,7 @@ new. The launchers keep no stamps. So only the agents' rules prevent a wrong sta
 from dataclasses import replace
 
 from leader.base.durations import MILLISECOND_NS, MINUTE_MS
-from leader.cron.dialects import DEBIAN, CronDialect
+from leader.jobs.crontab.dialects import DEBIAN, CronDialect
 from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import CronGuardCommand
 from tests.simulation.catch_up_agent import ModelDataEpochs

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import count
 
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
-from leader.cron.ownership import CRON_SPOOLS
-from leader.inventory.crontab_versions import (
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
+from leader.jobs.crontab.ownership import CRON_SPOOLS
+from leader.jobs.inventory.crontab_versions import (
     CrontabFileStatus,
     CrontabVersion,
     CrontabVersions,

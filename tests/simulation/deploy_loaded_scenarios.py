@@ -3,15 +3,15 @@
 from dataclasses import replace
 
 from leader.base.durations import HOUR_MS
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN
 from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE
 from tests.simulation.deploy_reload_scenarios import COPY, FIXED_TIME, LINK_SWAP, RENAME, ReloadScenario
 from tests.simulation.deploy_scenarios import BACKUP, MOVED, REPORT
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.scenario_mutants import ALERT, CAUGHT_UP, collect_scenarios, kills
 
-TRACKER = "leader/inventory/reload_tracker.py"
-VERSIONS = "leader/inventory/crontab_versions.py"
+TRACKER = "leader/jobs/inventory/reload_tracker.py"
+VERSIONS = "leader/jobs/inventory/crontab_versions.py"
 
 # Changes that must not end catching up.
 

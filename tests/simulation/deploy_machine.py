@@ -6,9 +6,9 @@ from functools import cached_property
 from types import SimpleNamespace
 
 from leader.base.durations import HOUR_MS, MINUTE_MS
-from leader.cron.dialects import CronDialect
-from leader.inventory.local_inventory import SCAN_FAILED
-from leader.inventory.reload_tracker import CronProcess, CronReloadTracker, CronTableState
+from leader.jobs.crontab.dialects import CronDialect
+from leader.jobs.inventory.local_inventory import SCAN_FAILED
+from leader.jobs.inventory.reload_tracker import CronProcess, CronReloadTracker, CronTableState
 from leader.membership.entry import FEATURES, MIN_PEER_FEATURE
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot

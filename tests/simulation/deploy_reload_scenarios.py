@@ -6,7 +6,7 @@ Most move the backup from minute 2 to minute 3. A cron that overlooks that start
 from dataclasses import replace
 
 from leader.base.durations import HOUR_MS
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from tests.simulation.deploy_cluster import DeployCluster
 from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE, DeployMethod
 from tests.simulation.deploy_machine import CrontabEntry
@@ -14,9 +14,9 @@ from tests.simulation.deploy_scenarios import BACKUP, MOVED, Scenario
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.scenario_mutants import ONCE, OWED, collect_scenarios, kills
 
-LINES = "leader/catch_up/owed_lines.py"
-TRACKER = "leader/inventory/reload_tracker.py"
-VERSIONS = "leader/inventory/crontab_versions.py"
+LINES = "leader/jobs/catch_up/owed_lines.py"
+TRACKER = "leader/jobs/inventory/reload_tracker.py"
+VERSIONS = "leader/jobs/inventory/crontab_versions.py"
 MODEL = "leader/model/inventory.py"
 RENAME, COPY, LINK_SWAP, FIXED_TIME = DeployMethod
 

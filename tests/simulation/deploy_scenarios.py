@@ -10,9 +10,9 @@ from tests.simulation.network import SHARED, MessageHold
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.scenario_mutants import CAUGHT_UP, ONCE, OWED, collect_scenarios, kills
 
-SERVICE = "leader/catch_up/service.py"
-LINES = "leader/catch_up/owed_lines.py"
-RECORDER = "leader/catch_up/owed_line_recorder.py"
+SERVICE = "leader/jobs/catch_up/service.py"
+LINES = "leader/jobs/catch_up/owed_lines.py"
+RECORDER = "leader/jobs/catch_up/owed_line_recorder.py"
 BACKUP, REPORT = CrontabEntry("backup", 2), CrontabEntry("report", 30)
 RENAMED, MOVED = replace(BACKUP, name="db-backup"), replace(BACKUP, minute=3)
 PLAIN = replace(BACKUP, guard=CronGuardCommand.IS_LEADER)

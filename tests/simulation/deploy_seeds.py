@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN
 from leader.model.inventory import CronGuardCommand
 from tests.simulation.catch_up_cluster import SECOND_NS
 from tests.simulation.deploy_cluster import DeployCluster, time_of

@@ -8,7 +8,7 @@ from itertools import product
 from pathlib import Path
 
 from leader.base.durations import DAY_MS, MINUTE_MS
-from leader.missed_runs.gaps import (
+from leader.jobs.missed_runs.gaps import (
     LastKnownLeader,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,

@@ -6,7 +6,6 @@ and to real servers and compare the replies. Its only source of time is the wall
 
 from dataclasses import dataclass, field, replace
 
-from leader.claims.runs import JobRunsRedisRequest, JobsLuaScriptReply
 from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseHolder,
@@ -26,6 +25,7 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
+from leader.jobs.claims.runs import JobRunsRedisRequest, JobsLuaScriptReply
 from leader.model.runs import RunRecord
 from leader.records.model import SharedRecord, SharedRecordRequest
 from tests.simulation.jobs_instance import ModelRunStore, StoredRun

@@ -7,10 +7,10 @@ from functools import partial
 
 from tests.simulation.mutants import Mutant
 
-in_coordinator = partial(Mutant, "leader/claims/coordinator.py", by_seeds=False)
-in_run_tracker = partial(Mutant, "leader/claims/run_tracker.py", by_seeds=False)
-in_tick_claim = partial(Mutant, "leader/claims/tick_claim.py", by_seeds=False)
-in_run_reports = partial(Mutant, "leader/claims/run_reports.py", by_seeds=False)
+in_coordinator = partial(Mutant, "leader/jobs/claims/coordinator.py", by_seeds=False)
+in_run_tracker = partial(Mutant, "leader/jobs/claims/run_tracker.py", by_seeds=False)
+in_tick_claim = partial(Mutant, "leader/jobs/claims/tick_claim.py", by_seeds=False)
+in_run_reports = partial(Mutant, "leader/jobs/claims/run_reports.py", by_seeds=False)
 
 GATE_MUTANTS = (
     # The history before a claim.

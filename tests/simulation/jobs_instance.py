@@ -1,4 +1,4 @@
-"""A Python model of `leader/claims/jobs.lua`, which stores job runs on one instance.
+"""A Python model of `leader/jobs/claims/jobs.lua`, which stores job runs on one instance.
 
 The wall clock and the instance's lease records are passed in.
 `tests/integration/test_jobs_conformance.py` compares this model with the script on real servers. They may
@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from leader.claims.runs import (
+from leader.election.rules.calls import LeaseRecord
+from leader.jobs.claims.runs import (
     CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
     ClaimTableLimit,
@@ -21,7 +22,6 @@ from leader.claims.runs import (
     RunOperationVerdict,
     TickOperation,
 )
-from leader.election.rules.calls import LeaseRecord
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 

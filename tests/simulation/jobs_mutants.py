@@ -4,11 +4,11 @@ from functools import partial
 
 from tests.simulation.mutants import Mutant
 
-in_tick_claim = partial(Mutant, "leader/claims/tick_claim.py")
-in_tally = partial(Mutant, "leader/claims/vote_tally.py")
+in_tick_claim = partial(Mutant, "leader/jobs/claims/tick_claim.py")
+in_tally = partial(Mutant, "leader/jobs/claims/vote_tally.py")
 in_server_model = partial(Mutant, "tests/simulation/jobs_instance.py")
-in_run_cache = partial(Mutant, "leader/claims/run_cache.py")
-in_run_refresh = partial(Mutant, "leader/claims/run_refresh.py")
+in_run_cache = partial(Mutant, "leader/jobs/claims/run_cache.py")
+in_run_refresh = partial(Mutant, "leader/jobs/claims/run_refresh.py")
 in_once_model = partial(Mutant, "tests/simulation/jobs_once.py")
 
 JOB_MUTANTS = (

@@ -4,14 +4,14 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from leader.claims.runs import ClaimScheduledRun, RunOperationResult, RunOperationVerdict
-from leader.claims.tick_claim import (
+from leader.election.rules.events import Instant
+from leader.jobs.claims.runs import ClaimScheduledRun, RunOperationResult, RunOperationVerdict
+from leader.jobs.claims.tick_claim import (
     JobClaimClusterState,
     JobClaimDecision,
     PerServerRunOperation,
     ScheduledRunClaimer,
 )
-from leader.election.rules.events import Instant
 from leader.model.job_history import JobHistory
 from leader.model.runs import RunRecord, RunState
 from leader.records.model import SharedRecord

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from leader.api.job_settings import RERUN, JobSettings
 from leader.base.durations import MILLISECOND_NS
-from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.jobs.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_observations import ClaimResponse

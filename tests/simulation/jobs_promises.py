@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from leader.base.durations import MILLISECOND_NS
-from leader.claims.runs import ClaimScheduledRun, ConfirmHolder, RunOperationVerdict
-from leader.claims.tick_claim import JobClaimDecision
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.quorum import JointQuorum
+from leader.jobs.claims.runs import ClaimScheduledRun, ConfirmHolder, RunOperationVerdict
+from leader.jobs.claims.tick_claim import JobClaimDecision
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.agent import Agent
 from tests.simulation.instance import ScriptResult

@@ -8,15 +8,15 @@ from functools import partial
 
 from tests.simulation.mutants import Mutant
 
-in_claim_checks = partial(Mutant, "leader/claims/claim_checks.py", by_seeds=False)
-in_disables = partial(Mutant, "leader/job_history/disables.py")
-in_history_store = partial(Mutant, "leader/job_history/store.py", by_seeds=False)
-in_maintenance = partial(Mutant, "leader/job_history/maintenance.py", by_seeds=False)
+in_claim_checks = partial(Mutant, "leader/jobs/claims/claim_checks.py", by_seeds=False)
+in_disables = partial(Mutant, "leader/jobs/history/disables.py")
+in_history_store = partial(Mutant, "leader/jobs/history/store.py", by_seeds=False)
+in_maintenance = partial(Mutant, "leader/jobs/history/maintenance.py", by_seeds=False)
 in_history = partial(Mutant, "leader/model/job_history.py", by_seeds=False)
 in_status = partial(Mutant, "leader/model/job_status.py", by_seeds=False)
 in_record_store = partial(Mutant, "leader/records/store.py", by_seeds=False)
 in_record_table = partial(Mutant, "leader/records/table.py", by_seeds=False)
-in_tick_claim = partial(Mutant, "leader/claims/tick_claim.py", by_seeds=False)
+in_tick_claim = partial(Mutant, "leader/jobs/claims/tick_claim.py", by_seeds=False)
 
 VETO_MUTANTS = (
     # Claims that may have succeeded.

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from leader.base.durations import MILLISECOND_NS
-from leader.claims.tick_claim import JobClaimDecision
+from leader.jobs.claims.tick_claim import JobClaimDecision
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
 from leader.records.model import SharedRecord

@@ -19,10 +19,11 @@ from typing import Protocol
 
 ROOT = Path(__file__).resolve().parents[2]
 COPIED = (
-    *("leader.election.", "leader.claims.", "leader.records.", "leader.job_history."),
-    *("leader.cron_failover.", "leader.catch_up.", "leader.agent.", "leader.alerts."),
-    *("leader.model.", "leader.membership.", "leader.problems.", "leader.missed_runs."),
-    *("leader.inventory.crontab_versions", "leader.inventory.reload_tracker"),
+    *("leader.election.", "leader.records."),
+    *("leader.jobs.claims.", "leader.jobs.history.", "leader.jobs.waiting."),
+    *("leader.jobs.cron_failover.", "leader.jobs.catch_up.", "leader.agent.", "leader.alerts."),
+    *("leader.model.", "leader.membership.", "leader.problems.", "leader.jobs.missed_runs."),
+    *("leader.jobs.inventory.crontab_versions", "leader.jobs.inventory.reload_tracker"),
     *("tests.simulation.", "tests.scenarios."),
 )
 """The name prefixes of the modules that the simulation runs and that a mutation can affect."""

@@ -10,7 +10,7 @@ import pytest
 from leader.alerts import engine as alert_engine
 from leader.alerts import notification_policy
 from leader.base.durations import DAY_MS, HOUR_MS
-from leader.missed_runs import call_rules, schedule_check
+from leader.jobs.missed_runs import call_rules, schedule_check
 from leader.model.schedule import TimeZone
 from leader.problems.kinds import FAILURE_KINDS
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry

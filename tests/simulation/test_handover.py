@@ -7,7 +7,7 @@ import pytest
 from tests.simulation import handover_checks
 from tests.simulation.loader import ROOT, load
 
-HANDOVER, UNCERTAIN = "leader/model/handover.py", "leader/missed_runs/gaps.py"
+HANDOVER, UNCERTAIN = "leader/model/handover.py", "leader/jobs/missed_runs/gaps.py"
 DRAINS = "leader/election/rules/drains.py"
 ELECTOR = "leader/election/rules/elector.py"
 

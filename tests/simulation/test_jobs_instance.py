@@ -1,12 +1,12 @@
 """The model of a server's run store: how it dates a claim, and which state it keeps."""
 
-from leader.claims.runs import (
+from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
+from leader.jobs.claims.runs import (
     ClaimScheduledRun,
     JobRunsRedisRequest,
     ReportRunOutcome,
     RunOperationVerdict,
 )
-from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.jobs_instance import ModelRunStore
 

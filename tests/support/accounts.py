@@ -1,7 +1,7 @@
 """Credentials for tests that check permissions without a server."""
 
-from leader.server.accounts import AccountDirectory, PeerAccount
-from leader.server.peers import PeerCredentials
+from leader.http_server.accounts import AccountDirectory, PeerAccount
+from leader.http_server.peers import PeerCredentials
 
 
 async def identified_peer(uid: int, gid: int, api_group: str) -> PeerCredentials:

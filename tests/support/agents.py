@@ -13,8 +13,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.process_group import KillOnExitProcessGroup
-from leader.demo.local_servers import LocalRedisServers
 from tests.support.node import (
     CLUSTER,
     HEARTBEAT_S,

@@ -17,9 +17,9 @@ from typing import Any, Self
 import psutil
 import pytest
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import wall_ms
 from leader.base.process_group import KillOnExitProcessGroup
-from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.crontabs import Machine
 from tests.support.agents import Cluster, quorum_of, short_directory

@@ -5,9 +5,9 @@ from collections.abc import Collection
 from types import SimpleNamespace
 
 from leader.cli.crontab_files import read_file
-from leader.cron.parser import CronHostEnvironment
 from leader.doctor import DoctorFinding
 from leader.doctor.crontab import check_crontab
+from leader.jobs.crontab.parser import CronHostEnvironment
 
 
 def check_text(

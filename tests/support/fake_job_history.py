@@ -3,8 +3,8 @@
 import asyncio
 from types import SimpleNamespace
 
-from leader.job_history.crontab_jobs import CrontabJobs
-from leader.job_history.store import JobHistoryStore
+from leader.jobs.history.crontab_jobs import CrontabJobs
+from leader.jobs.history.store import JobHistoryStore
 from leader.records.table import ReplicatedRecordTable
 
 NO_SAVED_STARTS = SimpleNamespace(requires_saving=lambda _key: False)

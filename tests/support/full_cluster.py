@@ -15,7 +15,7 @@ from leader.agent.agent import Agent
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.clock import wall_ms
 from leader.base.durations import DAY_MS, MINUTE_MS
-from leader.jobs.crontab_shell import current_user
+from leader.guards.crontab_shell import current_user
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import MAX_STORED_RUNS, RunState

@@ -4,9 +4,9 @@ import os
 from pathlib import Path
 
 from leader.base.clock import wall_ms
-from leader.cron.dialects import CronDialect
-from leader.inventory.reload_tracker import CronProcess, CronReloadTracker
-from leader.inventory.version_reader import read_versions
+from leader.jobs.crontab.dialects import CronDialect
+from leader.jobs.inventory.reload_tracker import CronProcess, CronReloadTracker
+from leader.jobs.inventory.version_reader import read_versions
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.schedule import UTC, TimeZone
 

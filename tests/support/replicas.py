@@ -15,8 +15,8 @@ from pathlib import Path
 
 import psutil
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
-from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.support.agents import quorum_of, short_directory
 from tests.support.polling import WAIT_TIMEOUT_S, until

@@ -2,13 +2,13 @@
 
 import os
 
-from leader.cron.container.scheduler_file import SchedulerCrontab
-from leader.cron.crontab_file import load_crontab
-from leader.cron.daemon import process_start_time
-from leader.cron.host import local_host
-from leader.jobs.crontab_shell import current_user
-from leader.scheduler.lines import scheduled_lines
-from leader.scheduler.timetable import ScheduledLine
+from leader.guards.crontab_shell import current_user
+from leader.jobs.crontab.container.scheduler_file import SchedulerCrontab
+from leader.jobs.crontab.crontab_file import load_crontab
+from leader.jobs.crontab.daemon import process_start_time
+from leader.jobs.crontab.host import local_host
+from leader.jobs.scheduler.lines import scheduled_lines
+from leader.jobs.scheduler.timetable import ScheduledLine
 
 NAME = "/app/crontab"
 

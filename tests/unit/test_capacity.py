@@ -15,25 +15,27 @@ from leader.base.capacity import MAX_JOBS, MAX_LINES, MAX_SHARED_RECORDS
 from leader.base.clock import wall_ms
 from leader.base.open_file_limit import MAX_USEFUL_FILES
 from leader.base.sanitize import MAX_NAME_LENGTH
-from leader.claims.run_reports import MAX_PENDING_REPORTS
-from leader.claims.runs import CLAIM_TABLE_LIMIT
-from leader.claims.wire import decode_digests
 from leader.config.quorum import MAX_INSTANCES
-from leader.inventory.wire import decode_inventory, encode_inventory
-from leader.job_history.records import (
+from leader.http_server.binding import BACKLOG
+from leader.http_server.limits import TCP_LIMITS, HttpServerLimits
+from leader.jobs.claims.run_reports import MAX_PENDING_REPORTS
+from leader.jobs.claims.runs import CLAIM_TABLE_LIMIT
+from leader.jobs.claims.wire import decode_digests
+from leader.jobs.history.durations import COMMAND_DURATION_SCHEMA
+from leader.jobs.history.records import (
     DISABLE_SCHEMA,
     HISTORY_SCHEMA,
     OUTPUT_DELETION_SCHEMA,
     OUTPUT_SCHEMA,
     STOP_REQUEST_SCHEMA,
 )
-from leader.job_history.removed_jobs import REMOVAL_SCHEMA
-from leader.job_history.run_control import RUN_DETAILS_SCHEMA
-from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
-from leader.job_history.tickets import TICKET_SCHEMA
-from leader.job_history.waiting.durations import COMMAND_DURATION_SCHEMA
-from leader.missed_runs.records import SCHEDULE_CHECK_SCHEMA
-from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint
+from leader.jobs.history.removed_jobs import REMOVAL_SCHEMA
+from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
+from leader.jobs.history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
+from leader.jobs.history.tickets import TICKET_SCHEMA
+from leader.jobs.inventory.wire import decode_inventory, encode_inventory
+from leader.jobs.missed_runs.records import SCHEDULE_CHECK_SCHEMA
+from leader.jobs.missed_runs.schedule_check import DueRun, MissedRunCheckpoint
 from leader.model.gap import MAX_OUTPUT_BYTES
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
@@ -45,8 +47,6 @@ from leader.records.file import COMPACTION_BYTES
 from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.connection import MAX_REPLY_BYTES
-from leader.server.binding import BACKLOG
-from leader.server.limits import TCP_LIMITS, HttpServerLimits
 
 PROJECT = Path(__file__).parents[2]
 LONG_NAME = "x" * MAX_NAME_LENGTH

@@ -31,7 +31,7 @@ def test_version_option_imports_no_command_module() -> None:
 
 def test_crontab_shell_imports_no_slow_modules() -> None:
     """These imports would delay each job by about the interpreter's own startup time."""
-    program = "import sys, leader.jobs.crontab_shell; print(*sys.modules)"
+    program = "import sys, leader.guards.crontab_shell; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert not set(done.stdout.split()) & {"dataclasses", "enum", "pathlib", "re", "signal", "typing"}
 

@@ -21,13 +21,13 @@ from leader.base.snapshot import (
     ServerLeaseView,
     StallOrClockJumpView,
 )
-from leader.claims.runs import RunOperationVerdict
-from leader.claims.tick_claim import JobClaimDecision
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.election.rules.calls import LeaseState, LeaseVerdict
 from leader.election.rules.events import LeadershipEndCause, LeaseClaimBlockReason
 from leader.election.rules.resume import LeaseResumeScope
+from leader.jobs.claims.runs import RunOperationVerdict
+from leader.jobs.claims.tick_claim import JobClaimDecision
 from leader.membership.entry import NodeRegistryEntry, PublishedLeadershipEndCause
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness
 from leader.model.inventory import CronGuardCommand

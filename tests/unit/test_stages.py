@@ -49,8 +49,8 @@ def test_listed_files_and_tests_exist() -> None:
 @pytest.mark.parametrize(
     ("file", "markers", "stage"),
     [
-        ("unit/jobs/test_new.py", set(), "everyday"),
-        ("unit/jobs/test_new.py", {"timing"}, "timing"),
+        ("unit/guards/test_new.py", set(), "everyday"),
+        ("unit/guards/test_new.py", {"timing"}, "timing"),
         ("virtual/test_new.py", set(), "virtual"),
         ("virtual/test_new.py", {"slow"}, "accident"),
         ("virtual/test_new.py", {"slow", "variant"}, "variants"),

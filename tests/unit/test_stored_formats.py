@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from leader.admin.setup.files import staged_config
+from leader.admin.setup.tokens import decode_token
 from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import (
@@ -31,14 +33,14 @@ from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
 from leader.alerts.tables import alert_key
 from leader.base import clock
 from leader.base.durations import DAY_MS, HOUR_MS, MILLISECOND_NS, MINUTE_MS
-from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
-from leader.catch_up.stamps import take_stamp
-from leader.catch_up.start_file import StartRecordFile
-from leader.catch_up.start_reports import START_REPORT_SCHEMA, encode_record
-from leader.cron_failover.state_file import open_cron_failover_file
 from leader.election.store import TermStore
-from leader.inventory.wire import decode_inventory, digest_of, encode_inventory
-from leader.job_history.records import (
+from leader.jobs.catch_up.owed_line_records import OWED_LINES_SCHEMA
+from leader.jobs.catch_up.stamps import take_stamp
+from leader.jobs.catch_up.start_file import StartRecordFile
+from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA, encode_record
+from leader.jobs.cron_failover.state_file import open_cron_failover_file
+from leader.jobs.history.durations import COMMAND_DURATION_SCHEMA
+from leader.jobs.history.records import (
     DISABLE_ALL_SCHEMA,
     DISABLE_SCHEMA,
     HISTORY_SCHEMA,
@@ -46,14 +48,13 @@ from leader.job_history.records import (
     OUTPUT_SCHEMA,
     STOP_REQUEST_SCHEMA,
 )
-from leader.job_history.removed_jobs import REMOVAL_SCHEMA
-from leader.job_history.run_control import RUN_DETAILS_SCHEMA
-from leader.job_history.tickets import TICKET_SCHEMA
-from leader.job_history.trend_file import JobTrendFile, decode_totals, encode_totals
-from leader.job_history.waiting.durations import COMMAND_DURATION_SCHEMA
-from leader.membership import entry as node_entry
-from leader.missed_runs import lease_check, line_history
-from leader.missed_runs.records import (
+from leader.jobs.history.removed_jobs import REMOVAL_SCHEMA
+from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
+from leader.jobs.history.tickets import TICKET_SCHEMA
+from leader.jobs.history.trend_file import JobTrendFile, decode_totals, encode_totals
+from leader.jobs.inventory.wire import decode_inventory, digest_of, encode_inventory
+from leader.jobs.missed_runs import lease_check, line_history
+from leader.jobs.missed_runs.records import (
     IS_LEADER_LINES_SCHEMA,
     LEASE_CHECK_SCHEMA,
     LINE_HISTORY_SCHEMA,
@@ -61,6 +62,7 @@ from leader.missed_runs.records import (
     open_uncertain_run_file,
     open_unconfirmed_miss_file,
 )
+from leader.membership import entry as node_entry
 from leader.model.cluster_state import ScanHistory
 from leader.model.gap import DEFAULT_GAP_MS, late_delay_ms
 from leader.model.inventory import CrontabInventory
@@ -72,8 +74,6 @@ from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord
 from leader.records.table import ReplicatedRecordTable
-from leader.setup.files import staged_config
-from leader.setup.tokens import decode_token
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
     RELEASES_WITH_HOLDS,

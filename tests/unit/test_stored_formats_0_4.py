@@ -11,18 +11,18 @@ from leader.alerts.records import V3_ALERT_SCHEMA
 from leader.alerts.tables import alert_key
 from leader.base.durations import DAY_MS
 from leader.base.steps import run_at_once
-from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
-from leader.catch_up.owed_lines import scanned_lines
-from leader.inventory.command_differences import find_command_differences
+from leader.jobs.catch_up.owed_line_records import OWED_LINES_SCHEMA
+from leader.jobs.catch_up.owed_lines import scanned_lines
+from leader.jobs.inventory.command_differences import find_command_differences
+from leader.jobs.missed_runs.lease_check import date_lines
+from leader.jobs.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.membership.entry import CONFIG_REFUSED
-from leader.missed_runs.lease_check import date_lines
-from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.model.node_cron import NodeCronSnapshot
 from tests.e2e.released import RELEASES_WITH_MUTES
 from tests.samples.outage import NEWER_CRONTAB
 from tests.samples.stored import OUTAGE
 from tests.support.inventories import CrontabTree
-from tests.unit.cron.test_scanner import scan, tree  # noqa: F401 - a fixture
+from tests.unit.jobs.crontab.test_scanner import scan, tree  # noqa: F401 - a fixture
 from tests.unit.test_stored_formats import only_run, read_inventory, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("outage", [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_MUTES])

@@ -15,20 +15,20 @@ import pytest
 
 from leader.alerts.records import CURRENT_ALERT_SCHEMA, V4_ALERT_SCHEMA
 from leader.alerts.tables import alert_key
-from leader.inventory.cron_table_file import open_cron_table_file
-from leader.inventory.crontab_versions import CrontabVersions
-from leader.inventory.reload_tracker import CronReloadTracker, CronTableState
-from leader.jobs.service_lock import FLOCK_LAYOUT, ServiceLock
+from leader.guards.service_lock import FLOCK_LAYOUT, ServiceLock
+from leader.jobs.inventory.cron_table_file import open_cron_table_file
+from leader.jobs.inventory.crontab_versions import CrontabVersions
+from leader.jobs.inventory.reload_tracker import CronReloadTracker, CronTableState
+from leader.jobs.service_failover.monitor import PIN_FILE_NAME, _decode_pins
+from leader.jobs.service_failover.registry import LocalServiceRegistry
 from leader.membership.service_fields import decode_service_status
 from leader.model.inventory import SHELL_OVERRIDDEN
 from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA, RECORD_KEY
-from leader.service_failover.monitor import PIN_FILE_NAME, _decode_pins
-from leader.service_failover.registry import LocalServiceRegistry
 from tests.e2e.released import RELEASES_WITH_RUN_LOG, RELEASES_WITH_SERVICES
 from tests.samples.deploy import OLD_CRONTAB
 from tests.samples.stored import BOOT_ID, DEPLOY, OUTAGE, SAMPLES, read_json
 from tests.support.inventories import CrontabTree
-from tests.unit.cron.test_scanner import scan, tree  # noqa: F401 - a fixture
+from tests.unit.jobs.crontab.test_scanner import scan, tree  # noqa: F401 - a fixture
 from tests.unit.test_stored_formats import assert_same_json, read_inventory, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("commit", RELEASES_WITH_SERVICES)

@@ -14,21 +14,21 @@ import pytest
 
 from leader.alerts.records import ALERT_SCHEMAS, CURRENT_ALERT_SCHEMA
 from leader.base import clock
-from leader.job_history.removed_jobs import NAMED, REMOVAL_SCHEMA
-from leader.job_history.run_control import RUN_DETAILS_SCHEMA
+from leader.jobs.history.removed_jobs import NAMED, REMOVAL_SCHEMA
+from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
+from leader.jobs.run_log.output_log import OutputRequest
+from leader.jobs.run_log.peers import decode_message
+from leader.jobs.run_log.run_table import RunQuery
 from leader.membership.entry import PAUSED_INDEFINITELY, RUN_LOG
 from leader.model.services import FailingMark, ServiceMoveBlockReason
 from leader.model.stop_causes import StopCause
 from leader.problems.kinds import ALERTED_KINDS, ProblemVariant
 from leader.redis_client.keyspace import ClusterRedisKeyspace
-from leader.run_log.output_log import OutputRequest
-from leader.run_log.peers import decode_message
-from leader.run_log.run_table import RunQuery
 from tests.e2e.released import RELEASES_WITH_RUN_LOG
 from tests.samples.stored import DEPLOY, MAINTENANCE, SAMPLES, read_json
 from tests.support.polling import eventually
 from tests.support.run_log import FakePubSubServer, log_nodes
-from tests.unit.run_log.test_service import long_timeouts  # noqa: F401 - a fixture
+from tests.unit.jobs.run_log.test_service import long_timeouts  # noqa: F401 - a fixture
 from tests.unit.test_stored_formats import assert_same_json, only_run, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("commit", RELEASES_WITH_RUN_LOG)

@@ -8,10 +8,10 @@ from leader.alerts.records import SLOW_RUN_SCHEMA
 from leader.alerts.tables import alert_key
 from leader.api.job_settings import SLOW_AFTER
 from leader.base.durations import HOUR_MS
-from leader.job_history.disables import SWITCH_KEY
-from leader.job_history.records import DISABLE_ALL_SCHEMA, DISABLE_SCHEMA, HISTORY_SCHEMA
-from leader.job_history.run_control import RUN_DETAILS_SCHEMA
-from leader.job_history.tickets import TICKET_SCHEMA
+from leader.jobs.history.disables import SWITCH_KEY
+from leader.jobs.history.records import DISABLE_ALL_SCHEMA, DISABLE_SCHEMA, HISTORY_SCHEMA
+from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
+from leader.jobs.history.tickets import TICKET_SCHEMA
 from leader.membership.entry import RUN_TICKETS
 from leader.model.run_details import RunStage, RunTicket
 from leader.model.stop_causes import StopCause

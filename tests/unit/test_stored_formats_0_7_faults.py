@@ -11,18 +11,18 @@ import pytest
 from leader.alerts.records import ALERT_SCHEMA, SECOND_START_SCHEMA
 from leader.alerts.tables import alert_key
 from leader.base.durations import DAY_MS, MILLISECOND_NS
-from leader.catch_up.stamps import is_stamped
-from leader.catch_up.start_file import StartRecordFile
-from leader.cron.container.scheduler_file import find_scheduler_crontab
-from leader.cron.daemon import process_start_time
-from leader.job_history.records import HISTORY_SCHEMA, OUTPUT_DELETION_SCHEMA, OUTPUT_SCHEMA
+from leader.jobs.catch_up.stamps import is_stamped
+from leader.jobs.catch_up.start_file import StartRecordFile
+from leader.jobs.crontab.container.scheduler_file import find_scheduler_crontab
+from leader.jobs.crontab.daemon import process_start_time
+from leader.jobs.history.records import HISTORY_SCHEMA, OUTPUT_DELETION_SCHEMA, OUTPUT_SCHEMA
+from leader.jobs.run_log.output_table import erase
+from leader.jobs.run_log.peers import decode_message
 from leader.membership.entry import EXITING
 from leader.model.gap import rerun_start_ms
 from leader.model.output_deletions import is_output_deleted
 from leader.problems.kinds import ProblemKind, ProblemVariant
 from leader.problems.second_starts import DoubledRun
-from leader.run_log.output_table import erase
-from leader.run_log.peers import decode_message
 from tests.e2e.released import RELEASES_WITH_RUN_TICKETS
 from tests.samples.stored import REPLICA, SAMPLES, SPLIT, read_json
 from tests.support.run_log import log_nodes

@@ -7,20 +7,20 @@ from pathlib import Path
 
 import pytest
 
+from leader.admin.setup.files import staged_config
+from leader.admin.setup.installation import system_files
+from leader.admin.setup.installation.system_files import is_unchanged, read_record, render_record
+from leader.admin.setup.tokens import decode_token
 from leader.alerts.records import ALERT_SCHEMA, BASELINE_SCHEMA, CURRENT_ALERT_SCHEMA
 from leader.base.durations import MINUTE_MS
-from leader.cron.container.scheduler_file import find_scheduler_crontab
-from leader.cron.daemon import process_start_time
 from leader.election.rules.moved_server import MOVED_SERVER
-from leader.job_history.records import STOP_REQUEST_SCHEMA
-from leader.job_history.tickets import TICKET_SCHEMA
-from leader.job_history.waiting.durations import COMMAND_DURATION_SCHEMA
+from leader.jobs.crontab.container.scheduler_file import find_scheduler_crontab
+from leader.jobs.crontab.daemon import process_start_time
+from leader.jobs.history.durations import COMMAND_DURATION_SCHEMA
+from leader.jobs.history.records import STOP_REQUEST_SCHEMA
+from leader.jobs.history.tickets import TICKET_SCHEMA
 from leader.membership.entry import FEATURES, MIN_PEER_FEATURE
 from leader.problems.kinds import ProblemKind, ProblemVariant
-from leader.setup.files import staged_config
-from leader.setup.installation import system_files
-from leader.setup.installation.system_files import is_unchanged, read_record, render_record
-from leader.setup.tokens import decode_token
 from tests.e2e.released import PREVIOUS_RELEASE, RELEASES_WITH_HOLDS
 from tests.samples.stored import CHAIN, GVISOR, INSTALLATION, JOB_CONTROLS, PASSWORD, SAMPLES, read_json
 from tests.unit.test_stored_formats import assert_same_json, only_run, read_node_entry, read_table

@@ -13,6 +13,13 @@ from typing import NoReturn, cast
 
 import pytest
 
+from leader.admin.demo import chapters
+from leader.admin.demo import dev_quorum as dev
+from leader.admin.demo import local_servers as embedded
+from leader.admin.demo.crontab import ONCE, DemoTick, summarize_ticks
+from leader.admin.demo.dev_quorum import join_dev_quorum
+from leader.admin.demo.local_servers import LocalRedisServers
+from leader.admin.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
 from leader.agent.agent import Agent
 from leader.agent.runtime_files import AgentPaths, SocketsAndLocks
 from leader.agent.service import AgentProcessRunner, _user_facing_error
@@ -24,13 +31,6 @@ from leader.api.token import resolve_token
 from leader.base.clock import now_ns
 from leader.base.files import FileLock
 from leader.config.model import Config, ElectionConfig
-from leader.demo import chapters
-from leader.demo import dev_quorum as dev
-from leader.demo import local_servers as embedded
-from leader.demo.crontab import ONCE, DemoTick, summarize_ticks
-from leader.demo.dev_quorum import join_dev_quorum
-from leader.demo.local_servers import LocalRedisServers
-from leader.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
 from leader.election.rules.coordinator import RunLeadershipHooks
 from leader.election.store import TermStore, make_directory
 from leader.errors import (
@@ -42,10 +42,10 @@ from leader.errors import (
     Undecided,
     UsageError,
 )
-from leader.jobs.fence import HighestFencingTokenFile
+from leader.guards.fence import HighestFencingTokenFile
+from leader.http_server.binding import TcpListener
 from leader.node.hooks import LeadershipHookRunner
 from leader.redis_client.executable import PROGRAM_VARIABLE
-from leader.server.binding import TcpListener
 from tests.support.fake_server import fake_unix_server
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api import fakes

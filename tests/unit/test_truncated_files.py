@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.job_history.daily_totals import JobDailyTotals
-from leader.job_history.trend_file import JobTrendFile, encode_totals
+from leader.jobs.history.daily_totals import JobDailyTotals
+from leader.jobs.history.trend_file import JobTrendFile, encode_totals
 from leader.node.history_file import LeadershipHistoryFile
 from leader.records.file import ReplicatedRecordDiskCopy
 from tests.support.polling import eventually

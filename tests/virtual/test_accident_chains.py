@@ -47,7 +47,7 @@ def test_accident_breaks_no_promise_of_chains_and_locks(cluster, row, timing):
     assert list(misleading_summaries(cluster.alerts.received)) == []
 
 
-WAITING = "leader/job_history/waiting"
+WAITING = "leader/jobs/waiting"
 ALARM_READS_AS_RECOVERY = (
     "leader/alerts/messages.py",
     "        return outcome\n",
@@ -143,14 +143,14 @@ MUTANTS = {
     "failure_is_repeated": (
         ChainRule.REPEATED,
         "failed_parent:holding",
-        "leader/jobs/claimed_run.py",
+        "leader/guards/claimed_run.py",
         "attempt.got_sigterm and attempt.exit_code",
         "attempt.exit_code",
     ),
     "rerun_does_not_wait_for_a_silent_node": (
         ChainRule.REPEATED,
         "medium_partition:holding",
-        "leader/catch_up/service.py",
+        "leader/jobs/catch_up/service.py",
         "< RERUN_SILENCE_NS",
         "< 0",
     ),
@@ -241,7 +241,7 @@ REPORT_MUTANTS = {
     "unstarted_run_is_logged_as_done": (
         (Rule.WRONG_RUN_LOG, "upload lists a run that never started"),
         "failed_parent:holding",
-        "leader/run_log/logged_run.py",
+        "leader/jobs/run_log/logged_run.py",
         "state=str(run.state),",
         "state=str(run.state).replace('stopped', 'done'),",
     ),

@@ -165,12 +165,12 @@ SERVICE_MUTANTS = {
         "if other.node)",
     ),
     "lost or repeated": (
-        "leader/service_failover/monitor.py",
+        "leader/jobs/service_failover/monitor.py",
         " and not self._cron.must_wait(election):",
         ":",
     ),
     "does not run on": (
-        "leader/service_failover/policy.py",
+        "leader/jobs/service_failover/policy.py",
         "if successor and self.proposal is None:",
         "if False:",
     ),
@@ -234,7 +234,7 @@ MUTANTS = [
     (
         Rule.JOB_SHOWN_FINE,
         "crontab_typo:all:short",
-        "leader/cron/file_scan.py",
+        "leader/jobs/crontab/file_scan.py",
         "return _as_ignored(scan, [*lines, *unguarded], malformed)",
         "return scan",
     ),
@@ -284,7 +284,7 @@ MUTANTS = [
     (
         Rule.FALSE_ALARM,
         "dated_crontab_copy:all:long",
-        "leader/cron/scanner.py",
+        "leader/jobs/crontab/scanner.py",
         " if scan.name not in copies]",
         "]",
     ),
@@ -312,7 +312,7 @@ MUTANTS = [
     (
         Rule.WRONG_RUN_LOG,
         "stopped_agent:follower:long",
-        "leader/run_log/copier.py",
+        "leader/jobs/run_log/copier.py",
         "batch += page",
         "batch += []",
     ),

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from leader.base.durations import MILLISECOND_NS
-from leader.catch_up.service import CatchUpService
-from leader.claims.coordinator import JobCoordinator
-from leader.tui.local_time import with_local_times
+from leader.display.local_time import with_local_times
+from leader.jobs.catch_up.service import CatchUpService
+from leader.jobs.claims.coordinator import JobCoordinator
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.job_helpers import (
     UNDECIDED,

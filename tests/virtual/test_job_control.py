@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from leader.cli import scan
-from leader.jobs.line_name import job_name_for_line
+from leader.guards.line_name import job_name_for_line
 from tests.support.schemas import check
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.harness.process import sleep

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from leader.missed_runs.records import MISS_FILE
+from leader.display.local_time import with_local_times
+from leader.jobs.missed_runs.records import MISS_FILE
 from leader.model.runs import MAX_STORED_RUNS
-from leader.tui.local_time import with_local_times
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.job_helpers import UNDECIDED, job_status, recent, stop_services_until
 

@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from leader.run_log import copier, run_table
+from leader.jobs.run_log import copier, run_table
 
 MINUTELY = "* * * * * root leader once sync -- sync\n"
 

@@ -130,7 +130,7 @@ HANDOVERS = {
 MUTANTS = {
     preferred_node_is_broken: ("leader/model/services.py", "(self.is_down or self.mark)", "self.is_down"),
     seven_database_outages: (
-        "leader/jobs/restart_policy.py",
+        "leader/guards/restart_policy.py",
         "else FailingMark.REPEATED",
         "else FailingMark.NEW",
     ),
@@ -140,7 +140,7 @@ MUTANTS = {
 @with_one_and_two_services
 @pytest.mark.parametrize("story", HANDOVERS)
 def test_forgiven_marks_cause_no_flapping(cluster, story, services):
-    """`service_failover/policy.py` has the argument."""
+    """`jobs/service_failover/policy.py` has the argument."""
     assert story(cluster, services) == HANDOVERS[story]
 
 

@@ -8,14 +8,14 @@ from leader.cli.cron.rules import scheduler_refusals, setting_error
 from leader.cli.cron.warning_rules import scheduler_warnings
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.config.load import DEFAULT_PATH, load
-from leader.cron.container.scheduler_file import SchedulerCrontab
-from leader.cron.crontab_file import load_crontab
-from leader.cron.host import local_host
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_chain_rules import check_job_controls, job_definitions
 from leader.errors import ConfigurationError
-from leader.scheduler.lines import read_scheduler_crontab, scheduled_lines
-from leader.scheduler.timetable import ScheduledLine
+from leader.jobs.crontab.container.scheduler_file import SchedulerCrontab
+from leader.jobs.crontab.crontab_file import load_crontab
+from leader.jobs.crontab.host import local_host
+from leader.jobs.scheduler.lines import read_scheduler_crontab, scheduled_lines
+from leader.jobs.scheduler.timetable import ScheduledLine
 
 MAX_REPORTED_LINES = 10
 SKIPPED_WARNINGS = "the crontab is too complex to check for warnings: move its longest commands into scripts"

@@ -14,19 +14,27 @@ from functools import partial
 from leader.base import clock
 from leader.base.paths import choose_client_socket
 from leader.base.plurals import format_count
+from leader.base.replica import FORWARDED_AS, SCHEDULER_SIGNALS, STOP_SIGNALS
 from leader.base.sanitize import printable
-from leader.cron.container.container_log import ContainerLog
-from leader.cron.container.log_formats import LOG_FORMATS, JsonErrorStream, LogFormat
-from leader.cron.container.replica import FORWARDED_AS, SCHEDULER_SIGNALS, STOP_SIGNALS
-from leader.cron.container.scheduler_file import SchedulerCrontab, publish_scheduler_crontab, scheduler_file
-from leader.cron.isolation import IsolatedFailure, map_isolated
 from leader.errors import ConfigurationError, UsageError
-from leader.jobs.options import parse_arguments
-from leader.jobs.signal_pipe import SignalPipe
-from leader.scheduler.agent_process import AgentProcess
-from leader.scheduler.directories import choose_runtime_paths, choose_state_directory, lock_runtime_directory
-from leader.scheduler.service import HANDLED_SIGNALS, Scheduler
-from leader.scheduler.timetable import ScheduledLine
+from leader.guards.options import parse_arguments
+from leader.guards.signal_pipe import SignalPipe
+from leader.jobs.crontab.container.container_log import ContainerLog
+from leader.jobs.crontab.container.log_formats import LOG_FORMATS, JsonErrorStream, LogFormat
+from leader.jobs.crontab.container.scheduler_file import (
+    SchedulerCrontab,
+    publish_scheduler_crontab,
+    scheduler_file,
+)
+from leader.jobs.crontab.isolation import IsolatedFailure, map_isolated
+from leader.jobs.scheduler.agent_process import AgentProcess
+from leader.jobs.scheduler.directories import (
+    choose_runtime_paths,
+    choose_state_directory,
+    lock_runtime_directory,
+)
+from leader.jobs.scheduler.service import HANDLED_SIGNALS, Scheduler
+from leader.jobs.scheduler.timetable import ScheduledLine
 
 MAX_CHECK_CPU_S, CHECK_TIMEOUT_S = 15.0, 300.0
 CheckedCrontab = tuple[SchedulerCrontab, list[ScheduledLine], list[str]]

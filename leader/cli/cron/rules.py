@@ -6,15 +6,15 @@ from collections.abc import Iterator
 
 from leader.base.capacity import MAX_LINES
 from leader.base.shell_parser import TextEdit
-from leader.cron.dialects import DAYS
-from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
-from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.cron.time_zones import is_known_zone, named_zone
 from leader.doctor import DoctorFinding
 from leader.doctor.cron_file_rules import possible_user
 from leader.doctor.cron_problem import CRITICAL, CrontabProblem
 from leader.doctor.crontab import ADVISORY_RULES, find_problems, to_findings
-from leader.jobs.crontab_shell import FROM_CRONTAB
+from leader.guards.crontab_shell import FROM_CRONTAB
+from leader.jobs.crontab.dialects import DAYS
+from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.jobs.crontab.parser import CronHostEnvironment, ParsedCrontab
+from leader.jobs.crontab.time_zones import is_known_zone, named_zone
 from leader.model.schedule import UTC
 
 IMPACT = "so `leader cron` does not start"

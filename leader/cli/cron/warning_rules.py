@@ -6,12 +6,12 @@ They never prevent a start, so that an upgrade cannot stop a crontab that has wo
 import re
 from collections.abc import Iterator
 
-from leader.cron.dialects import FIELDS
-from leader.cron.parser import ParsedCrontab
-from leader.cron.syntax import CronEntry
 from leader.doctor import DoctorFinding
 from leader.doctor.cron_problem import WARNING, CrontabProblem
 from leader.doctor.crontab import find_problems, to_findings
+from leader.jobs.crontab.dialects import FIELDS
+from leader.jobs.crontab.parser import ParsedCrontab
+from leader.jobs.crontab.syntax import CronEntry
 
 URL_ESCAPE = re.compile(r"(?:(?!\s#)[^%])*[^%\s](%(?:\d[\dA-Fa-f]|[A-F]{2}|[A-Fa-f]\d))")
 """A first % that is part of a word, as in `a%20b`. In `mail root%Dear`, it begins the input."""

@@ -21,14 +21,14 @@ from leader.api.queries import AgentClientBase
 from leader.base.sanitize import is_valid_name, name_argument
 from leader.cli.job_log.reader import POLL_INTERVAL_S, OutputPiece, OutputUnavailableError, RunOutputReader
 from leader.cli.output import print_note
-from leader.cron.job_lines import output_redirections
+from leader.display.logged_runs import describe_run
 from leader.errors import LeaderError, Refused, UsageError
+from leader.jobs.crontab.job_lines import output_redirections
 from leader.model.gap import MAX_OUTPUT_BYTES
 from leader.model.job_status import JobOutputView, JobRunSummary, JobStatus
 from leader.model.output_chunks import UnloggedOutput
 from leader.model.run_log import OutputPage, OutputState, matches_run_id, short_run_id
 from leader.model.runs import DISABLED, SKIPPED, RunState
-from leader.tui.logged_runs import describe_run
 
 LAST_RUN = "last"
 RESULT_POLLS = 4

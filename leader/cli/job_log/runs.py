@@ -9,13 +9,13 @@ from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
 from leader.base.durations import SECOND_MS
 from leader.cli.job_log.period import parse_period
 from leader.cli.output import print_note, show, show_json
-from leader.cron.command_labels import JobLabels
+from leader.display.logged_runs import listing_notes, log_start_ms, logged_run_table
 from leader.errors import LeaderError, UsageError
-from leader.jobs.line_name import looks_generated
-from leader.jobs.options import parse_arguments
+from leader.guards.line_name import looks_generated
+from leader.guards.options import parse_arguments
+from leader.jobs.crontab.command_labels import JobLabels
 from leader.model.inventory import CronGuardCommand
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
-from leader.tui.logged_runs import listing_notes, log_start_ms, logged_run_table
 
 MAX_LIMIT = 500_000
 """All that a log can hold."""
@@ -107,7 +107,7 @@ def _fetch_waits(agent: AgentClientBase, job: str, listing: RunListing) -> dict[
 
 def _fetch_labels(agent: AgentClientBase, listing: RunListing) -> JobLabels:
     if any(looks_generated(run.job) for run in listing.runs):
-        from leader.cron.job_lines import read_labels  # noqa: PLC0415 - slow to import
+        from leader.jobs.crontab.job_lines import read_labels  # noqa: PLC0415 - slow to import
 
         with suppress(LeaderError):
             return read_labels(fetch_job_status(agent))

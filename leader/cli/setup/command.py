@@ -10,6 +10,13 @@ from typing import Annotated
 
 import typer
 
+from leader.admin.setup import files, services
+from leader.admin.setup.cluster import create_cluster, generate_new_secrets, load_local_config, shared_files
+from leader.admin.setup.installation.installer import InstallationPlan, install_service, plan_installation
+from leader.admin.setup.join import join_cluster
+from leader.admin.setup.prompt import read_password, read_token
+from leader.admin.setup.redis_server import find_local_server
+from leader.admin.setup.tokens import encode_token, find_token
 from leader.base.paths import agent_state_directory
 from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.cli.config import as_service_user
@@ -25,13 +32,6 @@ from leader.config.model import Config
 from leader.election.configuration import compatibility_key
 from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
-from leader.setup import files, services
-from leader.setup.cluster import create_cluster, generate_new_secrets, load_local_config, shared_files
-from leader.setup.installation.installer import InstallationPlan, install_service, plan_installation
-from leader.setup.join import join_cluster
-from leader.setup.prompt import read_password, read_token
-from leader.setup.redis_server import find_local_server
-from leader.setup.tokens import encode_token, find_token
 
 AddressArguments = Annotated[
     list[str] | None,

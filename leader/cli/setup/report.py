@@ -2,18 +2,18 @@
 
 import shlex
 
+from leader.admin.setup.firewall import firewall_advice
+from leader.admin.setup.redis_server import find_local_server, find_program, runs_servers
+from leader.admin.setup.servers import UNREACHABLE_ERRORS, check_local_server, query_servers
 from leader.base.paths import has_systemd
 from leader.base.plurals import format_server_share
 from leader.cli.setup.server_advice import advise_on_servers
 from leader.config.model import Config
-from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
-from leader.cron.host import local_host
 from leader.errors import RedisServerUnusableError, Refused
+from leader.jobs.crontab.daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.jobs.crontab.host import local_host
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.redis_client.problems import RedisProblem
-from leader.setup.firewall import firewall_advice
-from leader.setup.redis_server import find_local_server, find_program, runs_servers
-from leader.setup.servers import UNREACHABLE_ERRORS, check_local_server, query_servers
 
 
 def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: bool) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from itertools import count
 from typing import NamedTuple
 
+from leader.admin.setup.cluster import CONFIG_PATH
 from leader.config.model import Config, RedisServerConfig
 from leader.doctor.instances import check_replicas
 from leader.doctor.probe import read_info
@@ -12,7 +13,6 @@ from leader.election.configuration import quorum_voters
 from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.fanout import request_all
-from leader.setup.cluster import CONFIG_PATH
 
 
 class RedisServerUsage(NamedTuple):

@@ -35,13 +35,13 @@ The rules, stated in full in `leader/DESIGN.md`, are implemented here:
 - R10 one configuration: `ElectionStateTracker.accepts_configuration`, and the script `election/beat.lua`.
 - Joint quorum: `JointQuorum`; `QuorumCompatibilityKey` has the steps of a change and its two leases.
 
-At-most-once ticks (in `leader/claims`). A *tick* is one scheduled time of a *job*, at which every node calls
-it. A *run* starts at most once within the *gap*. The gap is measured between calls, so a late claim still
-belongs to its own tick. Only the leader claims a tick, at every instance. An instance grants the claim if its
-record names exactly this holder and the claim lists every start that the instance stores. The agent therefore
-checks each start itself, using the two callers' clocks, since an instance's clock may be set at any time. The
-job starts after Q grants, if the agent still leads after the last one, and if no instance nor the agent knows
-of a start within the gap.
+At-most-once ticks (in `leader/jobs/claims`). A *tick* is one scheduled time of a *job*, at which every node
+calls it. A *run* starts at most once within the *gap*. The gap is measured between calls, so a late claim
+still belongs to its own tick. Only the leader claims a tick, at every instance. An instance grants the claim
+if its record names exactly this holder and the claim lists every start that the instance stores. The agent
+therefore checks each start itself, using the two callers' clocks, since an instance's clock may be set at any
+time. The job starts after Q grants, if the agent still leads after the last one, and if no instance nor the
+agent knows of a start within the gap.
 
 The majorities of two consecutive leaders overlap. At a shared instance, the earlier leader's start was either
 written first, so the later claim finds it, or arrives afterwards and fails the holder check. A claim is not

@@ -2,7 +2,7 @@
 
 A policy can rank this node last, advise against a successor, and ask this node to hand over. It cannot make a
 node lead or bar it from leading, and its hand-over follows rule R4 like any other. So safety never depends on
-a policy. `leader/cron_failover/policy.py` implements one.
+a policy. `leader/jobs/cron_failover/policy.py` implements one.
 """
 
 from typing import Protocol

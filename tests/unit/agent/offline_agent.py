@@ -14,9 +14,9 @@ from leader.agent.runtime_files import AgentDirectories
 from leader.base import clock
 from leader.config.load import from_document
 from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.jobs.run_log.database import LogDatabase
 from leader.membership.entry import encode
 from leader.redis_client.factory import make_instances
-from leader.run_log.database import LogDatabase
 from tests.unit.membership.test_registry import ENTRY
 
 

@@ -4,7 +4,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from leader.agent.counters import AgentMetricCounters
 from leader.election.latency import LatencyHistogram
-from leader.server.http import HttpRequest
+from leader.http_server.http import HttpRequest
 from tests.unit.api.fakes import FakeSource, respond
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]

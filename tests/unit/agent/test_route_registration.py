@@ -9,11 +9,11 @@ import pytest
 from leader.agent.agent import Agent
 from leader.agent.routes import make_router
 from leader.base.clock import wall_ms
+from leader.http_server.http import HttpRequest
+from leader.http_server.peers import PeerCredentials
+from leader.http_server.permissions import ApiPermissions
+from leader.http_server.router import Router
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.server.http import HttpRequest
-from leader.server.peers import PeerCredentials
-from leader.server.permissions import ApiPermissions
-from leader.server.router import Router
 from tests.unit.api.fake_components import fake_router
 from tests.unit.api.fakes import FakeSource
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from leader.server.http import HttpRequest, headers_of
+from leader.http_server.http import HttpRequest, headers_of
 from tests.unit.api.fakes import FakeSource, respond, serving
 from tests.unit.api.talking import get
 

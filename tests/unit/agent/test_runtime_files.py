@@ -6,7 +6,7 @@ from leader.agent.runtime_files import AgentDirectories, AgentPaths, RuntimeFile
 from leader.base.files import FileLock
 from leader.config.model import ApiConfig
 from leader.errors import AgentAlreadyRunningError
-from leader.server.binding import TcpListener, bind_socket
+from leader.http_server.binding import TcpListener, bind_socket
 from tests.support.agents import short_directory
 
 

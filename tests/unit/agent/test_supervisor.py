@@ -9,9 +9,9 @@ from leader.agent import supervisor
 from leader.agent.agent import Agent
 from leader.agent.supervisor import FeatureScope, SupervisedFeature, restart_delay_s
 from leader.election.rules.events import TimerFired
+from leader.http_server.http import HttpRequest, HttpResponse, deferred
+from leader.http_server.router import Router
 from leader.model.cron_readiness import CronReadinessReport
-from leader.server.http import HttpRequest, HttpResponse, deferred
-from leader.server.router import Router
 from tests.support.polling import WAIT_TIMEOUT_S, eventually, throughout
 
 PROBATION_S = 0.05

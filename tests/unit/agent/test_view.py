@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from leader.agent.view import with_current_roles
 from leader.base.snapshot import ElectionRole
-from tests.unit.tui.examples import CLUSTER
+from tests.unit.display.examples import CLUSTER
 
 ELECTION = CLUSTER.elections[0]
 WEB_1, WEB_2 = CLUSTER.nodes[:2]

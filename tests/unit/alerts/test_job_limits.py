@@ -7,8 +7,8 @@ import pytest
 from leader.alerts.resolution import find_resolution
 from leader.base.durations import MINUTE_MS
 from leader.base.steps import run_at_once
-from leader.missed_runs import schedule_check
-from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
+from leader.jobs.missed_runs import schedule_check
+from leader.jobs.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.kinds import ProblemKind

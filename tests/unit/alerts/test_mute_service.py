@@ -8,8 +8,8 @@ from leader.alerts.mute_service import MAX_OWNER_MUTES, MuteService
 from leader.base.durations import HOUR_MS
 from leader.base.event_bus import AgentEventBus
 from leader.errors import Refused
+from leader.http_server.peers import PeerCredentials
 from leader.model.mutes import MAX_MUTED_JOBS
-from leader.server.peers import PeerCredentials
 from tests.support.fake_job_history import InMemoryRecords
 
 ROOT = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset())

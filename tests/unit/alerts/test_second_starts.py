@@ -8,7 +8,7 @@ from leader.alerts.messages import format_line
 from leader.alerts.records import SECOND_START_SCHEMA
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS
-from leader.job_history.records import HISTORY_SCHEMA, decode_run, encode_run
+from leader.jobs.history.records import HISTORY_SCHEMA, decode_run, encode_run
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_nonce_prefix
 from leader.model.job_history import UNKNOWN_GAP_MS, JobHistory, JobHistoryEntry
 from leader.problems.kinds import ProblemKind

@@ -27,13 +27,13 @@ from leader.base.snapshot import (
     LeadershipStatus,
 )
 from leader.base.steps import Steps, collect
-from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
-from leader.job_history.run_control import JobRunControl
+from leader.http_server.binding import bind_socket
+from leader.http_server.http import HttpRequest, HttpResponse
+from leader.http_server.limits import HttpServerLimits
+from leader.http_server.server import ApiServer
+from leader.jobs.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.jobs.history.run_control import JobRunControl
 from leader.model.runs import RunRecord
-from leader.server.binding import bind_socket
-from leader.server.http import HttpRequest, HttpResponse
-from leader.server.limits import HttpServerLimits
-from leader.server.server import ApiServer
 from tests.support.fake_job_history import history_in_memory
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api.fake_components import FakeControl, FakePermissions, fake_router

@@ -14,8 +14,8 @@ from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.api.once import ClaimedTick, JobClaimOptions, classify_exit
 from leader.base.clock import now_ns, utc_iso
-from leader.claims.tick_claim import JobClaimDecision
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
+from leader.jobs.claims.tick_claim import JobClaimDecision
 from leader.model.runs import RunState
 from tests.support.blocks import BLOCKS, Block
 from tests.support.fake_server import canned_response

@@ -31,7 +31,7 @@ def run_together(directory: Path, steps: str, before: str = "") -> None:
     """Run the steps as one group. This needs a subprocess, since the runner kills all descendants."""
     program = (
         "from pathlib import Path\n"
-        "from leader.jobs.processes import adopt_orphans\n"
+        "from leader.guards.processes import adopt_orphans\n"
         "from tests.benchmarks import running\n"
         "from tests.benchmarks.plan import Step\n"
         "from tests.benchmarks.running import Session, run_together\n"

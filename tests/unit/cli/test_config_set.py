@@ -14,17 +14,17 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from leader.admin.reconfigure import edit_lock, setting_host
+from leader.admin.reconfigure.setting_host import LocalSettingHost
+from leader.admin.reconfigure.setting_syntax import SettingChange
+from leader.admin.reconfigure.ssh import REMOTE_COMMAND, SSH
+from leader.admin.setup.files import CONFIG_TEMPLATE
 from leader.cli.config import config as app
 from leader.config.load import load
 from leader.config.show import example
 from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused, UsageError
-from leader.reconfigure import edit_lock, setting_host
-from leader.reconfigure.setting_host import LocalSettingHost
-from leader.reconfigure.setting_syntax import SettingChange
-from leader.reconfigure.ssh import REMOTE_COMMAND, SSH
-from leader.setup.files import CONFIG_TEMPLATE
 from tests.support.agents import short_directory
 
 NOBODY = 65_534

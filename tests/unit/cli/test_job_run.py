@@ -7,9 +7,9 @@ import pytest
 
 from leader.base.snapshot import LeadershipStatus
 from leader.cli import job_run
-from leader.cron.execution.ssh_run import SshProcess
 from leader.errors import Refused, UsageError
-from leader.jobs.crontab_shell import current_user
+from leader.guards.crontab_shell import current_user
+from leader.jobs.crontab.execution.ssh_run import SshProcess
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 from tests.support.inventories import CrontabTree
 

@@ -7,9 +7,9 @@ import pytest
 from leader.base import clock
 from leader.base.durations import HOUR_MS
 from leader.cli.job_log.period import parse_period
+from leader.display.local_time import local_time
 from leader.errors import UsageError
-from leader.tui.local_time import local_time
-from tests.unit.tui import conftest
+from tests.unit.display import conftest
 
 BERLIN = "CET-1CEST,M3.5.0,M10.5.0/3"
 set_time_zone = conftest.set_time_zone

@@ -10,7 +10,7 @@ from leader.cli.app import build
 from leader.cli.job_log import runs
 from leader.cli.main import COMMANDS, QUICK
 from leader.errors import UsageError
-from leader.jobs import fence, once, run
+from leader.guards import fence, once, run
 
 
 def parser_options(command: str) -> dict[str, bool]:

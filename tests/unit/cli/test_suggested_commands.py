@@ -10,12 +10,12 @@ import pytest
 from typer.testing import CliRunner
 
 import leader
+from leader.admin.reconfigure.plan import QuorumChangePlan
 from leader.base.setting_commands import add_job_user_command
 from leader.cli import quorum
 from leader.cli.config import config as app
 from leader.config.load import load
 from leader.doctor.configuration import check_values
-from leader.reconfigure.plan import QuorumChangePlan
 
 BASE = 'cluster = "c"\nnode.name = "a"\nquorum.instances = ["redis://10.0.0.11"]\n'
 COMMAND = re.compile(r"leader config (?:set|unset) [^`;]+")

@@ -2,9 +2,9 @@
 
 import pytest
 
+from leader.admin.setup.quorum_edit import read_step, write_step
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import load
-from leader.setup.quorum_edit import read_step, write_step
 
 SETUP = 'cluster = "prod"\n[quorum]\ninstances = ["redis://127.0.0.1:1"]\n[jobs]\nkeep_output = true\n'
 APPENDED = SETUP + '[node]\nname = "a"\n[jobs] # ours\nusers = ["root"]'

@@ -11,6 +11,8 @@ from random import Random
 
 import pytest
 
+from leader.admin.reconfigure.plan import ParsedConfigFile, make_plan
+from leader.admin.setup import cluster
 from leader.config.load import from_document, load
 from leader.config.model import Config
 from leader.config.redaction import redact_command, redact_urls
@@ -19,10 +21,8 @@ from leader.doctor.configuration import check_values
 from leader.errors import LeaderError
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.programs import missing_program_error
-from leader.reconfigure.plan import ParsedConfigFile, make_plan
 from leader.redis_client.factory import make_instances
 from leader.redis_client.problems import explain_error_reply, explain_failure, explain_timeout
-from leader.setup import cluster
 
 SEED, URL_COUNT = 1, 200
 WORD, NUMBER = "zqxj", "48151"
@@ -162,7 +162,7 @@ def test_no_argument_of_quorum_reveals_its_password(tmp_path: Path) -> None:
 
 def test_no_argument_of_setup_reveals_its_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Setup splits its arguments at commas and spaces. Here it ends at the prompt, before it connects."""
-    monkeypatch.setattr("leader.setup.files.FOLDER", str(tmp_path))
+    monkeypatch.setattr("leader.admin.setup.files.FOLDER", str(tmp_path))
     prompts = []
 
     def refuse_prompt() -> str:

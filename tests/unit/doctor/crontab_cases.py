@@ -3,9 +3,9 @@
 from dataclasses import dataclass, replace
 
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
-from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
-from leader.cron.parser import CronHostEnvironment
-from leader.cron.resolve import resolve_line
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD
+from leader.jobs.crontab.parser import CronHostEnvironment
+from leader.jobs.crontab.resolve import resolve_line
 
 PROGRAM = "/opt/leader/bin/leader"
 FOLDERS = {"/usr/bin", "/usr/local/bin"}

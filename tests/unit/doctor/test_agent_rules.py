@@ -15,7 +15,7 @@ from leader.base.snapshot import (
 )
 from leader.config.load import from_document
 from leader.doctor.this_node import AgentDiagnosticData, check_agent
-from tests.unit.tui.examples import VACANT
+from tests.unit.display.examples import VACANT
 
 VERSION = "1.2.3"
 CONFIG = from_document(

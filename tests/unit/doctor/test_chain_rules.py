@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from leader.cli.crontab_files import check_files
-from leader.cron.crontab_file import CrontabFile
 from leader.doctor.cron_chain_rules import ClusterJobFacts
 from leader.doctor.nodes import candidates_without_job_controls
+from leader.jobs.crontab.crontab_file import CrontabFile
 from leader.membership.entry import PAUSED_INDEFINITELY, RUN_TICKETS
 from tests.unit.doctor.crontab_cases import HOST, ONCE
 from tests.unit.doctor.test_node_rules import ENTRY, cluster_data

@@ -10,10 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from leader.cli.main import COMMANDS as ALL
-from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
-from leader.cron.guarded_lines import COMMANDS, OTHER_COMMANDS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.errors import UsageError
+from leader.jobs.crontab.dialects import CRONIE, DEBIAN, CronDialect
+from leader.jobs.crontab.guarded_lines import COMMANDS, OTHER_COMMANDS
 from tests.support.doctor import check_file, check_text
 from tests.unit.doctor.crontab_cases import BARE, CASES, EVERY, HOST, PROGRAM, Case
 

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.cron.clock_change import skipped_minutes
-from leader.cron.crontab_file import load_crontab
-from leader.cron.dialects import BUSYBOX
-from leader.cron.parser import CronHostEnvironment
-from leader.cron.resolve import resolve_line
 from leader.doctor.crontab import critical_problems
+from leader.jobs.crontab.clock_change import skipped_minutes
+from leader.jobs.crontab.crontab_file import load_crontab
+from leader.jobs.crontab.dialects import BUSYBOX
+from leader.jobs.crontab.parser import CronHostEnvironment
+from leader.jobs.crontab.resolve import resolve_line
 from tests.support.doctor import check_file, check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 

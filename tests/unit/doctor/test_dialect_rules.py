@@ -5,10 +5,19 @@ from dataclasses import replace
 
 import pytest
 
-from leader.cron.crontab_file import load_crontab
-from leader.cron.dialects import ANACRON, BUSYBOX, CRONIE, DEBIAN, LEADER_CRON, OTHER, SYSTEMD, CronDialect
-from leader.cron.inventory_lines import to_schedule
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.jobs.crontab.crontab_file import load_crontab
+from leader.jobs.crontab.dialects import (
+    ANACRON,
+    BUSYBOX,
+    CRONIE,
+    DEBIAN,
+    LEADER_CRON,
+    OTHER,
+    SYSTEMD,
+    CronDialect,
+)
+from leader.jobs.crontab.inventory_lines import to_schedule
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
 

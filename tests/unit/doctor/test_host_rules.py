@@ -6,9 +6,9 @@ import pytest
 
 from leader.cli.doctor import format_report
 from leader.cli.host_facts import collect_host_facts
+from leader.display.table import format_plain
 from leader.doctor import DoctorFinding, FindingSeverity, needs_attention
 from leader.doctor.this_node import HostDiagnosticData, check_machine
-from leader.tui.table import format_plain
 
 
 def test_healthy_host_gives_no_findings() -> None:

@@ -13,7 +13,7 @@ from tests.support.node import PROJECT
 
 GUARD = """
 import os, sys
-from leader.jobs.crontab_shell import main
+from leader.guards.crontab_shell import main
 
 os.getloadavg = lambda: (1.5, 0, 0)
 sys.exit(main(["-c", "LEADER_JOB=report LEADER_TEAM=billing true"]))

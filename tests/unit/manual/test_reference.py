@@ -2,13 +2,13 @@
 
 import re
 
+from leader.admin.setup.cluster import SINGLE_SERVER_LEASE
+from leader.admin.setup.files import DEFAULT_LEASE
 from leader.cli.main import COMMANDS, overview
 from leader.config.keys import SECTIONS
 from leader.manual.overview import render_overview
 from leader.manual.reference import NAME, reference
 from leader.manual.tree import read_tree
-from leader.setup.cluster import SINGLE_SERVER_LEASE
-from leader.setup.files import DEFAULT_LEASE
 from tests.support.node import PROJECT
 from tests.support.pages import GUIDE
 

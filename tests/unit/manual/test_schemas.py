@@ -20,7 +20,7 @@ from leader.cli.main import main
 from leader.manual.tree import read_tree
 from tests.support.schemas import SCHEMAS, check
 from tests.unit.api.fakes import FakeSource, thread
-from tests.unit.tui.examples import CLUSTER, PAST, PAUSED
+from tests.unit.display.examples import CLUSTER, PAST, PAUSED
 
 MOMENT = "2026-11-25T07:30:00Z"
 RUNS = (

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.resolution import find_resolution
-from leader.job_history.records import HISTORY_SCHEMA
+from leader.jobs.history.records import HISTORY_SCHEMA
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.stop_causes import CANCELLED_WAIT_CODE

@@ -11,13 +11,13 @@ import pytest
 
 from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.steps import run_at_once
-from leader.inventory.routes import inventory_document
-from leader.inventory.wire import decode_inventory, encode_inventory
+from leader.http_server.http import json_line
+from leader.jobs.inventory.routes import inventory_document
+from leader.jobs.inventory.wire import decode_inventory, encode_inventory
 from leader.membership.cron_fields import read_cron_status
 from leader.model.inventory import CrontabInventory, CrontabIssue, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.schedule import Schedule, TimeZone
-from leader.server.http import json_line
 from tests.support.schemas import check
 
 SPRING, AUTUMN = 88 * DAY_MS + HOUR_MS, 298 * DAY_MS + HOUR_MS

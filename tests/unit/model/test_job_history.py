@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from leader.job_history.records import HISTORY_SCHEMA
-from leader.job_history.status_builder import job_status
+from leader.jobs.history.records import HISTORY_SCHEMA
+from leader.jobs.history.status_builder import job_status
 from leader.model.job_history import MAX_RUNNING_RUNS, JobHistory, JobHistoryEntry
 from leader.records.table import ReplicatedRecordTable
 

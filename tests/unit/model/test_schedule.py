@@ -3,7 +3,7 @@
 import pytest
 
 from leader.base.durations import MINUTE_MS
-from leader.cron.dialects import (
+from leader.jobs.crontab.dialects import (
     BUSYBOX,
     CRONIE,
     DEBIAN,

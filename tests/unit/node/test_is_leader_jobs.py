@@ -6,7 +6,7 @@ import pytest
 
 from leader.base import clock
 from leader.base.durations import HOUR_MS, MILLISECOND_NS
-from leader.cron.daemon import CronJobProcess
+from leader.jobs.crontab.daemon import CronJobProcess
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.schedule import Schedule
 from leader.node import is_leader_jobs

@@ -8,8 +8,8 @@ import pytest
 from leader.base import clock
 from leader.election.rules.events import LeadershipEndCause
 from leader.errors import Refused
+from leader.http_server.peers import PeerCredentials
 from leader.node.pause import NodePause, PauseStore
-from leader.server.peers import PeerCredentials
 from tests.support.polling import eventually
 from tests.unit.agent.offline_agent import offline_agent
 

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from leader.election.rules.drains import DrainPhase
+from leader.http_server.http import HttpRequest, HttpResponse
+from leader.http_server.peers import PeerCredentials
 from leader.node.running_work import RunningJobsSummary
 from leader.node.step_down import StepDownRequest
-from leader.server.http import HttpRequest, HttpResponse
-from leader.server.peers import PeerCredentials
 from tests.unit.api.fakes import FakeSource, respond
 
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))

@@ -7,7 +7,7 @@ from leader.model.inventory import CrontabIssue
 from leader.problems.safeguard_rules import CronFailoverCheck, evaluate_safeguards
 from leader.problems.safeguards import SafeguardReport
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
-from tests.unit.tui.examples import TERM
+from tests.unit.display.examples import TERM
 
 UNBLOCKED = CronFailoverCheck(TERM)
 UNRESOLVED = CrontabIssue("unresolved", "/etc/cron.d/app", 7)

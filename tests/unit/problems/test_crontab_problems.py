@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.resolution import find_resolution
+from leader.display.job_list import summarize_jobs
 from leader.doctor import FindingSeverity
-from leader.job_history.status_builder import ClusterCrontabLines
+from leader.jobs.history.status_builder import ClusterCrontabLines
 from leader.model.cluster_state import ScanHistory
 from leader.model.inventory import CrontabIssue
 from leader.model.job_status import JobStatus, JobStatusReport
@@ -18,7 +19,6 @@ from leader.problems.crontab_problems import (
 )
 from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
-from leader.tui.job_list import summarize_jobs
 from tests.simulation.alert_cluster import CronEntry
 from tests.support.broken_crontabs import FILE, SECOND_SHELL, TYPO, WRONG_MODE, break_file, cluster_with_file
 from tests.support.doctor import check_text

@@ -7,13 +7,13 @@ import pytest
 from leader.api.client import Client
 from leader.cli import problems
 from leader.cli.main import main
+from leader.display.top.following import fetch_safeguards_lost_by_pause
 from leader.errors import AgentUnreachable
+from leader.http_server.http import json_line
 from leader.model.cluster_state import ClusterState
 from leader.problems.safeguard_rules import assume_paused
-from leader.server.http import json_line
-from leader.tui.top.following import fetch_safeguards_lost_by_pause
+from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node
-from tests.unit.tui.fakes import FakeAgent, screen, shows, top
 
 WARNING = "leader: warning: with this pause, spare leader is off: "
 

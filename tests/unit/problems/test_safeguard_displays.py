@@ -10,6 +10,13 @@ from leader.cli.doctor import format_report
 from leader.cli.main import main
 from leader.cli.setup.report import print_next_steps
 from leader.config.load import load
+from leader.display.status import node_state
+from leader.display.status_screen import terminal_status
+from leader.display.table import format_plain
+from leader.display.top.header import render_header
+from leader.display.top.layout import Layout
+from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.page import write_page
 from leader.doctor import needs_attention
 from leader.doctor.safeguards import check_safeguards, check_without_agent
 from leader.model.cluster_state import DeliveryFailure, NodeConditions
@@ -19,19 +26,12 @@ from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.model import ProblemReport
 from leader.problems.problem_rules import find_problems
 from leader.problems.verdict import Verdict
-from leader.tui.status import node_state
-from leader.tui.status_screen import terminal_status
-from leader.tui.table import format_plain
-from leader.tui.top.header import render_header
-from leader.tui.top.layout import Layout
-from leader.tui.web.model import WebPageData, WebPageQuery
-from leader.tui.web.page import write_page
 from tests.support.polling import eventually
+from tests.unit.display.examples import HEALTHY as LARGE_VIEW
+from tests.unit.display.fakes import FakeAgent, shows, top
+from tests.unit.display.rendering import render
+from tests.unit.display.test_overview import overview_data
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node, with_view
-from tests.unit.tui.examples import HEALTHY as LARGE_VIEW
-from tests.unit.tui.fakes import FakeAgent, shows, top
-from tests.unit.tui.rendering import render
-from tests.unit.tui.test_overview import overview_data
 
 HEALTHY = healthy_state("abc")
 WEAKENED = replace(with_view(HEALTHY, lease_ms=60_000), notifiers=())

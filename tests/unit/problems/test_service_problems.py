@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.display.services import service_lines
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, service_statuses
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import AlertResolution, Problem
@@ -13,7 +14,6 @@ from leader.problems.service_problems import (
     service_moves,
     service_problems,
 )
-from leader.tui.services import service_lines
 from tests.simulation.alert_cluster import AlertCluster
 
 WAITING = ServiceReport("default", "worker", ServiceState.WAITING)

@@ -15,10 +15,10 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import utc_iso
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.logs import TextLogFormatter, log
-from leader.demo.local_servers import LocalRedisServers
 from tests.support.node import Settings
 from tests.virtual.harness import patches, stand_ins  # noqa: F401 - the import registers the stand-ins
 from tests.virtual.harness.alerts import AlertReceiver

@@ -13,7 +13,7 @@ import termios
 from contextlib import suppress
 from socket import socket as real_socket
 
-from leader.demo.local_servers import LocalRedisServers
+from leader.admin.demo.local_servers import LocalRedisServers
 from tests.virtual.harness.loop import CURRENT_PROCESS
 from tests.virtual.harness.process import wait_readable
 

@@ -1,7 +1,7 @@
 """Replicas of `leader cron`: the real timetable and agent, and a model of the scheduler's process.
 
 The agents scan the same lines from /etc/cron.d.
-`unit/cron/test_scheduler_file.py` shows that a scan of the real copy gives the scheduler's lines.
+`unit/jobs/crontab/test_scheduler_file.py` shows that a scan of the real copy gives the scheduler's lines.
 """
 
 from functools import partial
@@ -10,8 +10,8 @@ from pathlib import Path
 from leader.api.scheduler_call import DUE_VARIABLE
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, MINUTE_MS
-from leader.cron.time_zones import machine_zone
-from leader.scheduler.timetable import Timetable
+from leader.jobs.crontab.time_zones import machine_zone
+from leader.jobs.scheduler.timetable import Timetable
 from tests.support.scheduler import parse_lines
 from tests.virtual.harness import shell
 from tests.virtual.harness.cron import Cron

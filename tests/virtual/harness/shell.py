@@ -16,8 +16,8 @@ from functools import partial
 from leader.base.clock import utc_iso
 from leader.cli.main import main as command_line
 from leader.fastpath import is_leader
-from leader.jobs import crontab_shell, once
-from leader.jobs import run as leader_run
+from leader.guards import crontab_shell, once
+from leader.guards import run as leader_run
 from tests.virtual.harness.process import Process, current_process, sleep, wait_for_any
 
 PYTHON_START_S, GUARD_START_S = 0.3, 0.03

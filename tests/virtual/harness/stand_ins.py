@@ -17,25 +17,25 @@ from pathlib import Path
 
 import hiredis
 
+from leader.admin.reconfigure import local_agent
+from leader.admin.setup import addresses
 from leader.agent import interpreter, service
 from leader.api.lease_policy import REASON_TIME_LIMIT
 from leader.api.run_reporting import retry_end_report
 from leader.base import clock, files, logs, open_file_limit, paths
 from leader.base.durations import MILLISECOND_NS, SECOND_MS
-from leader.catch_up import launcher
 from leader.cli import crontabs, scan
-from leader.cron import daemon, host, isolation
-from leader.cron.dialects import DEBIAN
-from leader.cron.execution import job_context, late_run, mail, pam
 from leader.election import lease_files, store
-from leader.inventory import command_monitor
-from leader.jobs import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
+from leader.guards import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
+from leader.jobs.catch_up import launcher
+from leader.jobs.crontab import daemon, host, isolation
+from leader.jobs.crontab.dialects import DEBIAN
+from leader.jobs.crontab.execution import job_context, late_run, mail, pam
+from leader.jobs.inventory import command_monitor
+from leader.jobs.waiting import machine_shutdown
 from leader.model.inventory import CrontabScanSettings
 from leader.model.node_cron import CronDaemonObservation
-from leader.node import machine_shutdown
-from leader.reconfigure import local_agent
 from leader.redis_client.script import LuaScript
-from leader.setup import addresses
 from tests.virtual.harness import shell, supervision
 from tests.virtual.harness.network import TIME_COMMAND
 from tests.virtual.harness.patches import product_modules, replace, replaces

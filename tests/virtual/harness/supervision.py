@@ -9,9 +9,9 @@ import signal
 
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
-from leader.jobs import pipelines, processes, service_supervisor
-from leader.jobs.foreground import JobExitStatus
-from leader.jobs.supervisor import JobSupervisor
+from leader.guards import pipelines, processes, service_supervisor
+from leader.guards.foreground import JobExitStatus
+from leader.guards.supervisor import JobSupervisor
 from tests.virtual.harness import shell
 from tests.virtual.harness.patches import replace, replaces
 from tests.virtual.harness.process import KILLED, Process, current_process, sleep, wait_for_any

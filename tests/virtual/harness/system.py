@@ -25,7 +25,7 @@ from rich.status import Status
 
 from leader import fastpath
 from leader.api import claims
-from leader.jobs import output_log
+from leader.guards import output_log
 from tests.virtual.harness.network import VirtualSocket
 from tests.virtual.harness.patches import replace, replaces
 from tests.virtual.harness.process import block_on, current_process, sleep

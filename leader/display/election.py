@@ -1,0 +1,188 @@
+"""The output of `leader status ELECTION`, as pure functions of the read model."""
+
+from collections.abc import Iterable
+
+from leader.base.snapshot import (
+    ClusterStatusView,
+    ElectionRole,
+    ElectionView,
+    LeadershipPeriodView,
+    NodeView,
+    ServerLeaseView,
+)
+from leader.display.formatting import cell, format_age, short_duration
+from leader.display.local_time import time_cell
+from leader.display.status import NodeEligibilityState, node_state, section, summary_lines
+from leader.display.table import OutputPart, StyledText, TableColumn, TableData
+from leader.election.rules.successors import rank_key
+from leader.model.cron_readiness import mentions_cron_fault
+
+MAX_TRANSITIONS = 5
+
+
+def election_report(
+    view: ClusterStatusView, election: ElectionView, leaderships: Iterable[LeadershipPeriodView] = ()
+) -> list[OutputPart]:
+    """Build the report on one election: leader, this node's role, votes, candidates and history."""
+    return [
+        _leader_line(election),
+        time_cell(_describe_role(view.node, election)),
+        *(cell(message) for message in _describe_takeover(view, election)),
+        *summary_lines(view),
+        *section(vote_table(view, election)),
+        *section(candidate_table(view, election)),
+        *section(transition_table(election.election, leaderships)),
+    ]
+
+
+def vote_table(view: ClusterStatusView, election: ElectionView) -> TableData:
+    """Build a table with each Redis server's lease record and vote in this election."""
+    problems = {instance.name: instance.problem for instance in view.instances}
+    table = TableData(
+        TableColumn("REDIS SERVER", min_width=8, piped_title="INSTANCE"),
+        TableColumn("RECORD"),
+        TableColumn("LEADER", rank=2, min_width=8, piped_title="HOLDER"),
+        TableColumn("HIGHEST TERM", rank=3),
+        TableColumn("STANDS FOR", rank=1),
+        TableColumn("VOTE", min_width=10),
+        TableColumn("PROBLEM", is_note=True),
+    )
+    for vote in election.votes:
+        table.add_row(
+            cell(vote.instance),
+            cell(vote.state),
+            cell(vote.holder),
+            cell(str(vote.term) if vote.term else ""),
+            cell(short_duration(vote.standing_ms) if vote.state != "unknown" else ""),
+            cell(_vote(vote, view.node), "green" if vote.granted else ""),
+            cell(problems.get(vote.instance, ""), "red"),
+        )
+    return table
+
+
+def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableData:
+    """Build a table of the nodes in the order they would become leader, noting why any is ineligible."""
+    name = election.election
+    candidates = [node for node in view.nodes if name in node.priority]
+    candidates.sort(
+        key=lambda node: rank_key(
+            name, node.name, node.priority[name], ranks_last=_has_cron_fault(node, name)
+        )
+    )
+    table = TableData(
+        TableColumn("RANK"),
+        TableColumn("CANDIDATE", min_width=9),
+        TableColumn("PRIORITY"),
+        TableColumn("LAST SEEN", rank=1),
+        TableColumn("COULD LEAD"),
+        TableColumn("WHY NOT", is_note=True),
+    )
+    for rank, node in enumerate(candidates, 1):
+        leads, reason = node.name == election.leader, ineligibility_reason(view, election, node)
+        table.add_row(
+            cell(str(rank)),
+            cell(node.name, "bold" if node.name == view.node else ""),
+            cell(str(node.priority[name])),
+            cell(format_age(node.seen_ms_ago)),
+            cell(*(("leads", "bold green") if leads else ("no", "yellow") if reason else ("yes", ""))),
+            time_cell(("" if leads else reason) or (node.reason if _has_cron_fault(node, name) else "")),
+        )
+    return table
+
+
+def transition_table(election: str, leaderships: Iterable[LeadershipPeriodView]) -> TableData:
+    """Build a table of the election's recent leaderships and why each ended, newest first."""
+    table = TableData(
+        TableColumn("LEADER", min_width=8),
+        TableColumn("BEGAN", rank=2),
+        TableColumn("LASTED"),
+        TableColumn("ENDED"),
+        TableColumn("THEN NOBODY", rank=1),
+        TableColumn("TERM", rank=3),
+        TableColumn("BECAUSE", is_note=True),
+    )
+    for leadership in [leadership for leadership in leaderships if leadership.election == election][
+        :MAX_TRANSITIONS
+    ]:
+        is_ongoing = not leadership.ended
+        table.add_row(
+            cell(leadership.node, "bold green" if is_ongoing else ""),
+            time_cell(leadership.began),
+            cell(short_duration(leadership.lasted_ms)),
+            cell(leadership.cause or ("not yet" if is_ongoing else "")),
+            cell("" if leadership.gap_ms is None else f"for {short_duration(leadership.gap_ms)}"),
+            cell(str(leadership.term)),
+            time_cell(leadership.reason),
+        )
+    return table
+
+
+# Summary lines.
+
+
+def _leader_line(election: ElectionView) -> StyledText:
+    if not election.leader:
+        status = f"unknown: {election.unknown}" if election.unknown else "nobody leads"
+        return cell(f"election {election.election}: {status}", "bold red")
+    return cell(
+        f"election {election.election}: {election.leader} leads with term {election.term}", "bold green"
+    )
+
+
+def _describe_role(node: str, election: ElectionView) -> str:
+    since = short_duration(election.since_ms)
+    if election.role is ElectionRole.HOLDER:
+        return f"this node, {node}, has led it for {since}"
+    role = "only an observer" if election.role is ElectionRole.OBSERVER else "a candidate"
+    reason = f": {election.reason}" if election.reason else ""
+    return f"this node, {node}, does not lead it; it has been {role} for {since}{reason}"
+
+
+def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[str]:
+    """Describe how soon the leadership could change, from this node's point of view.
+
+    For the leader, the message gives the time left on its lease. For a candidate, it gives the earliest
+    time to take over. The list is empty if this node is not eligible to lead.
+    """
+    if election.role is ElectionRole.HOLDER:
+        return [f"its lease lasts {short_duration(election.remaining_ms)} more unless it is renewed"]
+    if election.role is ElectionRole.OBSERVER or view.pause or view.unfit:
+        return []
+    if election.takeover_in_ms is None:
+        return ["when it could take over is unknown: too few servers respond"]
+    if election.leader:
+        return [
+            f"it could take over in {short_duration(election.takeover_in_ms)}, unless the lease is renewed"
+        ]
+    return [f"it could take over in {short_duration(election.takeover_in_ms)} at the earliest"]
+
+
+# Single values.
+
+
+def _vote(vote: ServerLeaseView, this_node: str) -> str:
+    if vote.granted:
+        return f"for {this_node}"
+    return f"for {vote.holder}" if vote.state == "held" else ""
+
+
+def _has_cron_fault(node: NodeView, election: str) -> bool:
+    return mentions_cron_fault(node.reason, node.name, election)
+
+
+def ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: NodeView) -> str:
+    """Return the reason why a node is not eligible to lead, such as being paused, or "" if it is eligible."""
+    if node.priority[election.election] == 0:
+        return "it only observes: its priority is 0"
+    suffix = f": {node.reason}" if node.reason else ""
+    match node_state(node, view.lease_ms):
+        case NodeEligibilityState.REJECTED:
+            return node.reason
+        case NodeEligibilityState.PAUSED | NodeEligibilityState.UNFIT as state:
+            return f"{state}{suffix}"
+        case NodeEligibilityState.CUT_OFF:
+            return "it cannot reach a majority of the Redis servers"
+        case NodeEligibilityState.SILENT:
+            return f"not seen for {short_duration(node.seen_ms_ago)}, longer than a lease"
+        case NodeEligibilityState.READY:
+            return ""

@@ -1,0 +1,536 @@
+"""Each job's status joined with its problem, in the order and wording that all displays share."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from enum import IntEnum
+from itertools import pairwise
+from os.path import commonprefix
+from typing import NamedTuple
+
+from leader.base.durations import SECOND_MS
+from leader.base.sanitize import name_argument, printable
+from leader.display.formatting import DEFAULT_ELECTION, NOTE_STYLE, cell, short_duration, shorten
+from leader.display.table import EMPTY_VALUE, StyledText, TableColumn
+from leader.guards.line_name import looks_generated
+from leader.jobs.crontab.command_labels import DISTINCT_CHARS, JobLabel, JobLabels
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import (
+    CommandDifference,
+    IsLeaderOutcome,
+    IsLeaderResult,
+    JobCrontabLineView,
+    JobRunSummary,
+    JobStatus,
+    JobStatusReport,
+    JobWaits,
+    LateRunForecast,
+    LateRunOutcome,
+    is_untracked,
+)
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
+from leader.problems.kinds import FAILURE_KINDS, ProblemKind, ProblemVariant
+from leader.problems.model import REFUSAL_CODES, Problem
+
+STATE_STYLES = {
+    "running": "bold green",
+    "failed": "bold red",
+    "stopped": "yellow",
+    "interrupted": "bold red",
+    "missed": "bold red",
+    "skipped": "yellow",
+    "disabled": NOTE_STYLE,
+    "cancelled": "yellow",
+}
+SKIPPED_STATES = ("skipped", "disabled")
+RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·", "cancelled": "·"}
+FAILURE_MARK = "✘"
+RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
+DIFFERENCE_MARK = "*"
+MAX_STATE_CHARS = 28
+"""A longer "waiting for JOB" is shortened in tables."""
+MAX_LEADER_CHARS = 16
+"""The same for the node in "NODE led"."""
+MIN_DIFFERING_CHARS = 8
+"""About one word of a label."""
+LONG_RUN_MS = 5 * SECOND_MS
+"""A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
+
+
+class JobGroup(IntEnum):
+    """The groups into which jobs are sorted, the most urgent first."""
+
+    FAILING = 0
+    SLOW = 1
+    RUNNING = 2
+    WAITING = 3
+    """Its active runs all wait for a parent or a lock."""
+    RECOVERED = 4
+    """The job has succeeded since, but a run was missed or interrupted in the last hour."""
+    DISABLED = 5
+    OK = 6
+    NO_RESULT = 7
+    """The job has never run, or its guard records no runs."""
+    REMOVED = 8
+
+
+class JobStatusPresenter(NamedTuple):
+    """Format a job's status and current problem for display, with times relative to Unix time `now_ms`."""
+
+    status: JobStatus
+    problem: Problem | None
+    now_ms: int
+    scanned_leader: str = ""
+    """The leader of the job's election, or "" unless all its crontab lines are known."""
+    forecast: LateRunForecast | None = None
+    """Whether the job's missed run will start late."""
+    difference: CommandDifference | None = None
+    waits: JobWaits | None = None
+    label: JobLabel | None = None
+    """For a job with a generated name, its shortened command. The label is empty if that is unreadable."""
+    is_in_outage: bool = False
+    """Whether this node sees no majority, or no leader of the job's election."""
+    cut_off_node: str = ""
+    """This node, if it sees no majority. It then does not learn when a run ends on another node."""
+    is_leader_result: IsLeaderResult | None = None
+    short_name: str = ""
+    """For an `is-leader` job in a list of all jobs, its name without the hash, if that is unambiguous."""
+
+    @property
+    def displayed_name(self) -> str:
+        """The job's name for people. Commands need `status.job`."""
+        return self.short_name or self.status.job
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether no guard starts the job, because of its line, its file or its user."""
+        return self.problem is not None and bool(self.problem.properties.job_state)
+
+    @property
+    def is_user_refused(self) -> bool:
+        """Whether the job cannot start, because its user may not run jobs."""
+        return self.problem is not None and self.problem.kind == ProblemKind.USER_REFUSED
+
+    @property
+    def awaits_late_start(self) -> bool:
+        """Whether the job's latest run was missed or interrupted, and may still start late."""
+        return self.forecast is not None and self.forecast.outcome != LateRunOutcome.STAYS_MISSED
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether the job's latest run was interrupted, so that a forecast is about its rerun."""
+        return self.status.recent[:1] == ("interrupted",)
+
+    @property
+    def waiting_for(self) -> Mapping[str, str]:
+        """What each waiting run waits for, by its ID."""
+        return self.waits.waiting_for if self.waits else {}
+
+    @property
+    def recent_states(self) -> tuple[str, ...]:
+        """The states of the recent runs as people see them, newest first."""
+        if self.waits is None:
+            return self.status.recent
+        # The annotations come from another request, so a new run may have shifted the indexes.
+        return tuple(
+            "cancelled" if state == "stopped" and index in self.waits.cancelled else state
+            for index, state in enumerate(self.status.recent)
+        )
+
+    def name(self) -> StyledText:
+        """Return the job's name, with a mark if its command differs between nodes."""
+        return cell(self.displayed_name + (f" {DIFFERENCE_MARK}" if self.difference else ""))
+
+    @property
+    def title(self) -> str:
+        """The job's name, and its election unless that is the default."""
+        name, election = self.displayed_name, self.status.election
+        return name if election == DEFAULT_ELECTION else f"{name}, election {election}"
+
+    @property
+    def is_missing_on_leader(self) -> bool:
+        """Whether only followers have a line for the job, so that cron starts it nowhere."""
+        lines, leader = self.status.lines, self.scanned_leader
+        return bool(leader and lines) and not any(leader in line.nodes for line in lines)
+
+    @property
+    def next_run_ms(self) -> int | None:
+        """The next time at which the leader's cron calls the job, or any node's if that is unknown."""
+        lines, leader = self.status.lines, self.scanned_leader
+        if not (leader and lines):
+            return self.status.next_run_ms
+        times = (line.next_run_ms for line in lines if leader in line.nodes)
+        return min(filter(None, times), default=None)
+
+    @property
+    def last_run(self) -> JobRunSummary | None:
+        """The job's newest run that was not skipped, if any.
+
+        If the run's details are gone because an operator cleared its alert, this is a placeholder with only
+        the outcome and a start time.
+        """
+        job = self.status
+        for state in job.recent:
+            if state not in SKIPPED_STATES:
+                for run in (*job.running, job.last_result, job.failure, *job.runs):
+                    if run and run.state == state:
+                        return run
+                return JobRunSummary(
+                    "", state, "", 0, job.last_call_ms or self.now_ms, None, None, manual=False
+                )
+        runs = filter(None, (*job.running, job.last_result, job.failure))
+        return max(runs, key=lambda run: run.started_ms, default=None)
+
+    @property
+    def displayed_run(self) -> JobRunSummary | None:
+        """The run to show in the job's table row.
+
+        An active run comes first, even if later runs were missed or have failed: the slow or stuck one,
+        or else the newest. Next is a reported failure, and then the latest run that was not skipped.
+        """
+        job, problem = self.status, self.problem
+        if job.running:
+            return next((run for run in job.running if problem and run.id == problem.run), job.running[0])
+        return job.failure if job.failure and problem and problem.kind in FAILURE_KINDS else self.last_run
+
+    def group(self, min_running_ms: int = 0) -> JobGroup:
+        """Return the job's group. A run counts as running once it has lasted `min_running_ms`."""
+        job = self.status
+        has_failed = job.failure and not job.removed  # below `LEADER_ALERT_AFTER`, that is no problem
+        if has_failed or (self.problem and self.problem.kind != ProblemKind.LOST_RUNS):
+            is_only_slow = not has_failed and self.problem and self.problem.kind == ProblemKind.SLOW
+            return JobGroup.SLOW if is_only_slow else JobGroup.FAILING
+        if any(self.elapsed_ms(run) >= min_running_ms for run in job.running):
+            is_waiting = all(run.id in self.waiting_for for run in job.running)
+            return JobGroup.WAITING if is_waiting else JobGroup.RUNNING
+        if self.problem:
+            return JobGroup.RECOVERED
+        if job.removed:
+            return JobGroup.REMOVED
+        if job.disabled:
+            return JobGroup.DISABLED
+        return JobGroup.OK if job.recent else JobGroup.NO_RESULT
+
+    @property
+    def is_untracked(self) -> bool:
+        """Whether the job's runs are not recorded, because all its crontab lines use `leader is-leader`."""
+        return not self.status.recent and is_untracked(self.status.lines)
+
+    @property
+    def can_be_cleared(self) -> bool:
+        """Whether `leader job clear` has anything to end or to hide."""
+        job = self.status
+        return bool(self.problem or job.failure or job.removed or job.skips_in_a_row)
+
+    @property
+    def needs_location(self) -> bool:
+        """Whether only its line identifies the job: its name has a hash, and its command is unreadable."""
+        return self.label is not None and not (self.label.text or self.short_name)
+
+    @property
+    def problem_colour(self) -> str:
+        """The colour of the job's problem, wherever that is described."""
+        return "red" if self.group() is JobGroup.FAILING else "yellow"
+
+    def result(self) -> StyledText:
+        """Return the text for the job's result column, such as "exit 1", "stuck" or "never run"."""
+        if condition := self._condition():
+            return condition
+        run = self.displayed_run
+        if run is None:
+            return self.is_leader_state() if self.is_untracked else StyledText("never run", "dim")
+        if describe_state(run, self.waiting_for) != run.state:
+            return state_cell(run, self.waiting_for)
+        cleared_ms = self.status.cleared_ms
+        # A manual run that Ctrl-C has ended is no failure either, although nobody has cleared it.
+        is_cleared = cleared_ms and not (run.manual and run.started_ms > cleared_ms)
+        if not self.status.failure and is_cleared and run.state in FAILURE_KINDS:
+            return StyledText("cleared")
+        if run.state == "running":
+            return self._running_state(run)
+        text = f"exit {run.code}" if run.state == "failed" and run.code else run.state
+        return cell(text, STATE_STYLES.get(run.state, ""))
+
+    def is_leader_state(self) -> StyledText:
+        """Say what is known about the last due time. No run is recorded, so scripts always get "unknown"."""
+        text, style, result = "unknown", "dim", self.is_leader_result
+        if result and result.outcome == IsLeaderOutcome.LED:
+            text = f"{shorten(printable(result.node), MAX_LEADER_CHARS)} led"
+        elif result and result.outcome == IsLeaderOutcome.MAY_BE_LOST:
+            text, style = "may be lost", "bold yellow"
+        elif result and result.outcome == IsLeaderOutcome.PENDING:
+            text = "pending"
+        return StyledText(text, style, piped_text="unknown")
+
+    def _running_state(self, run: JobRunSummary) -> StyledText:
+        """Describe an active run. It is green only if it is known to be active, and no failure is open."""
+        if self.cut_off_node not in ("", run.node):
+            return StyledText("last seen running", "yellow")
+        has_failed = self.problem and self.problem.kind in FAILURE_KINDS
+        return StyledText("running", "bold yellow" if has_failed else STATE_STYLES["running"])
+
+    def _condition(self) -> StyledText | None:
+        """Return the state of the job itself, if that matters more than the result of its last run."""
+        if self.problem and self.is_refused:
+            return StyledText(self.problem.properties.job_state, "bold red")
+        if self.problem and self.problem.kind == ProblemKind.STUCK:
+            return StyledText("stuck", "bold red")
+        if self.problem and self.problem.kind == ProblemKind.SLOW:
+            return StyledText("slow", "bold yellow")
+        if self.awaits_late_start and not self.status.running:
+            return StyledText("waiting", "bold yellow")
+        return StyledText("removed", "dim") if self.status.removed and not self.status.running else None
+
+    def recent(self) -> StyledText:
+        """Return one symbol per recent run, newest last."""
+        marks = list(map(run_mark, reversed(self.recent_states)))
+        text = "".join([mark.text for mark in marks]) or EMPTY_VALUE
+        return StyledText(text, char_styles=tuple([mark.style for mark in marks]))
+
+    def next_run(self, prefix: str = "in ", format_ms: Callable[[int], str] = short_duration) -> StyledText:
+        """Return the time until the next run, or why there is none."""
+        job = self.status
+        if job.disabled:
+            return StyledText("disabled", NOTE_STYLE)
+        if self.is_missing_on_leader:
+            return StyledText("not on leader", "bold red", piped_text="not-on-leader")
+        if job.removed:  # on a terminal, the result says so
+            return StyledText(EMPTY_VALUE, piped_text="removed")
+        if (next_run_ms := self.next_run_ms) is None or self.is_user_refused:
+            return cell("")
+        countdown = prefix + format_ms(max(SECOND_MS, next_run_ms - self.now_ms))
+        # A countdown would promise a start. But a node that is cut off cannot rule one out either.
+        return (
+            StyledText("unknown", "dim", piped_text=countdown) if self.is_in_outage else StyledText(countdown)
+        )
+
+    def elapsed_ms(self, run: JobRunSummary) -> int:
+        """Return the time since a run started, or zero if clock skew puts the start in the future."""
+        return max(0, self.now_ms - run.started_ms)
+
+    @property
+    def result_age_ms(self) -> int | None:
+        """The time since the displayed run started, or since the due time of an `is-leader` result."""
+        if run := self.displayed_run:
+            return self.elapsed_ms(run)
+        return max(0, self.now_ms - self.is_leader_result.due_ms) if self.is_leader_result else None
+
+    def age(self, run: JobRunSummary | None) -> str:
+        """Format the time since a run started."""
+        return short_duration(self.elapsed_ms(run) if run else None)
+
+    def duration_ms(self, run: JobRunSummary | None) -> int | None:
+        """Return a finished run's duration, or an active run's elapsed time; otherwise None."""
+        if run is None:
+            return None
+        return self.elapsed_ms(run) if run.state == "running" else run.duration_ms
+
+    def duration(self, run: JobRunSummary | None) -> StyledText:
+        """Format a run's duration. A plus sign marks the elapsed time of an active run."""
+        text = short_duration(self.duration_ms(run))
+        # Scripts read this column as the duration of a finished run.
+        if run and run.state == "running":
+            return StyledText(f"{text}+", piped_text=EMPTY_VALUE)
+        return StyledText(text)
+
+    @property
+    def schedule(self) -> str:
+        """The distinct schedules of the job's crontab lines, separated by semicolons."""
+        return "; ".join({line.schedule: None for line in self.status.lines})
+
+    @property
+    def location(self) -> str:
+        """The position of the job's first crontab line as FILE:LINE, or "" if it has none."""
+        lines = self.status.lines
+        return f"{lines[0].file}:{lines[0].number}" if lines else ""
+
+    @property
+    def short_location(self) -> str:
+        """The FILE:LINE of the job's first crontab line, without a prefix such as /etc/."""
+        return (
+            self.location.removeprefix("/etc/")
+            .removeprefix("/var/spool/")
+            .replace("cron/crontabs", "crontabs")
+        )
+
+    def describe_run(self) -> str:
+        """Describe when and where the displayed run started, for example "3m ago on web1".
+
+        For a missed run or an `is-leader` result, only the time is given.
+        """
+        run, age_ms = self.displayed_run, self.result_age_ms
+        node = f" on {run.node}" if run and run.node and run.state != "missed" else ""
+        return "" if age_ms is None else f"{short_duration(age_ms)} ago{node}"
+
+    def describe_disable(self) -> str:
+        """Describe who disabled the job, until when and why; return "" if it is enabled."""
+        disable = self.status.disabled
+        if disable is None:
+            return ""
+        if disable.until_ms is None:
+            target = "--all" if disable.is_for_all_jobs else name_argument(self.status.job)
+            period = f"until `leader job enable {target}`"
+        else:
+            period = f"for another {short_duration(max(0, disable.until_ms - self.now_ms))}"
+        reason = f": {disable.reason}" if disable.reason else ""
+        return f"disabled by {disable.user} on {disable.node} {period}{reason}"
+
+
+def describe_state(run: JobRunSummary, waiting_for: Mapping[str, str]) -> str:
+    """Return a run's state for people. The stored states have no names for a wait or its cancellation."""
+    if run.state == "running" and run.id in waiting_for:
+        return f"waiting for {waiting_for[run.id]}"
+    return "cancelled" if run.state == "stopped" and run.code == CANCELLED_WAIT_CODE else run.state
+
+
+def state_cell(run: JobRunSummary, waiting_for: Mapping[str, str]) -> StyledText:
+    """Return a run's state for a table. Scripts get the stored state."""
+    text = describe_state(run, waiting_for)
+    if text == run.state:
+        return cell(text, STATE_STYLES.get(text, ""))
+    return cell(shorten(text, MAX_STATE_CHARS), "yellow")._replace(piped_text=run.state)
+
+
+def run_mark(state: str) -> StyledText:
+    """Return the symbol and the colour of a run's state."""
+    return StyledText(
+        RUN_MARKS.get(state, FAILURE_MARK), STATE_STYLES.get(state, "green" if state == "done" else "")
+    )
+
+
+def labelled_name(name: StyledText, label: JobLabel | None) -> StyledText:
+    """Append a label to a generated name, which commands still need. The program is not repeated."""
+    if label is None or not label.text:
+        return name
+    program = name.text.rpartition("-")[0] if looks_generated(name.text) else name.text
+    forms = (f"{form or label.text} ".removeprefix(f"{program} ") for form in label)
+    text, narrow = (printable(f"{name.text}  {form}".rstrip()) for form in forms)
+    return StyledText(text, narrow_text=narrow)
+
+
+def name_column(names: Iterable[StyledText], min_width: int, preferred_rank: int = 5) -> TableColumn:
+    """Return a column for these results of `labelled_name`. A chosen name may be cut to `min_width`.
+
+    A label is cut before a column up to `preferred_rank` is dropped, or one long command would cost every
+    row its duration and schedule. But only their labels tell the jobs of one program apart, such as ten that
+    are called `php-` and a digest. Those keep the characters up to their difference, and a few more.
+    """
+    required, preferred, labelled = [1], [min_width], []
+    for text, narrow_text in {(name.text, name.narrow_text) for name in names}:
+        name, gap, label = narrow_text.partition("  ")
+        required.append(len(name + gap) or min(len(text), min_width))
+        if label:
+            preferred.append(len(name + gap + label[: DISTINCT_CHARS + 1]))
+            labelled.append((name.rpartition("-")[0], label, len(name + gap)))
+    for (program, label, start), (next_program, next_label, _) in pairwise(sorted(labelled)):
+        if program == next_program:
+            common = commonprefix([label, next_label])  # noqa: RUF071 - these are no paths
+            required.append(start + min(len(common) + MIN_DIFFERING_CHARS, DISTINCT_CHARS) + 1)
+    return TableColumn(
+        "JOB", min_width=max(required), preferred_width=max(preferred), preferred_rank=preferred_rank
+    )
+
+
+def with_labels(jobs: Sequence[JobStatusPresenter], labels: JobLabels) -> list[JobStatusPresenter]:
+    """Label the jobs with generated names. In each group they follow the others, sorted by file and line."""
+    names = {job.status.job for job in jobs}
+
+    def labelled(job: JobStatusPresenter) -> JobStatusPresenter:
+        label = labels.get((job.status.job, job.status.election))
+        if label and label.text in names:  # `top` shows a label alone, which must not look like another job
+            label = JobLabel()
+        return job if label is None else job._replace(label=label)
+
+    def order(job: JobStatusPresenter) -> tuple[int, list[tuple[str, int]]]:
+        return job.group(LONG_RUN_MS), [(line.file, line.number) for line in job.status.lines if job.label]
+
+    return sorted(map(labelled, jobs), key=order)
+
+
+def short_names(jobs: Sequence[JobStatus]) -> dict[str, str]:
+    """Return the `is-leader` jobs' names without their hashes, by exact name. `jobs` must be all jobs.
+
+    A job keeps its hash if another job would then have the same name, such as two that both run `php`.
+    """
+    names = {job.job: job.job for job in jobs}
+    for job in jobs:
+        if not job.recent and is_untracked(job.lines) and looks_generated(job.job):
+            names[job.job] = job.job.rpartition("-")[0]
+    counts = Counter(names.values())
+    return {name: short for name, short in names.items() if short != name and counts[short] == 1}
+
+
+def summarize_jobs(
+    report: JobStatusReport,
+    problems: Iterable[Problem] = (),
+    scanned_leaders: Mapping[str, str] | None = None,
+    annotations: AnnotationReport | None = None,
+    *,
+    is_one_name: bool = False,
+) -> list[JobStatusPresenter]:
+    """Return a presenter for each job in `report`, with the job's current problem and annotations attached.
+
+    The jobs are sorted by `JobGroup`, and keep the report's order within a group. `scanned_leaders` has
+    the leader of each election, if all its crontab lines are known. `is_one_name` means that the report
+    is about one job name. That is then shown exactly, and even if the job was removed and cleared.
+    """
+    by_job, invalid_lines, refused_users, broken_files = {}, {}, {}, {}
+    leaders, annotations = scanned_leaders or {}, annotations or AnnotationReport()
+    outages = set()  # by election; a lost majority has none, and affects all
+    for problem in problems:
+        if problem.properties.is_outage:
+            outages.add(problem.election)
+        by_job[problem.job, problem.election] = problem
+        if problem.subject.startswith(REFUSAL_CODES):
+            invalid_lines[problem.location] = problem
+        elif problem.kind == ProblemKind.USER_REFUSED:  # one problem covers all such lines of a file
+            refused_users[problem.location.rpartition(":")[0]] = problem
+        elif problem.kind == ProblemKind.CRONTAB and problem.variant:
+            broken_files[problem.file] = problem
+
+    def problem_of(job: JobStatus) -> Problem | None:
+        for line in job.lines:
+            fault = broken_files.get(line.file) if line.next_run_ms is None else None
+            # A scanned leader ignores no line. The file then stops only the jobs of another election.
+            if fault and (fault.variant != ProblemVariant.JOBS_STOPPED or job.election not in leaders):
+                return fault
+        # An invalid line is never due. Another node may have a valid line at the same location.
+        locations = (f"{line.file}:{line.number}" for line in job.lines if line.next_run_ms is None)
+        problem = next(filter(None, map(invalid_lines.get, locations)), by_job.get((job.job, job.election)))
+        # While any node accepts a line, the job either runs or is reported as missed.
+        if problem or not refused_users or not all(map(has_refused_user, job.lines)):
+            return problem
+        return next(filter(None, (refused_users.get(line.file) for line in job.lines)), None)
+
+    forecasts = {(each.job, each.election): each for each in annotations.forecasts}
+    differences = {(each.job, each.election): each for each in annotations.command_differences}
+    waits = {(each.job, each.election): each for each in annotations.waits}
+    results = {
+        (job, result.election): result
+        for result in annotations.is_leader_results
+        if result.outcome != IsLeaderOutcome.PENDING or not outages & {"", result.election}
+        for job in result.job_names
+    }
+    names = {} if is_one_name else short_names(report.jobs)
+    jobs = [
+        JobStatusPresenter(
+            job,
+            problem_of(job),
+            report.now_ms,
+            leaders.get(job.election, ""),
+            forecasts.get((job.job, job.election)),
+            differences.get((job.job, job.election)),
+            waits.get((job.job, job.election)),
+            is_in_outage="" in outages or job.election in outages,
+            cut_off_node=report.node if "" in outages else "",
+            is_leader_result=None if job.recent else results.get((job.job, job.election)),
+            short_name=names.get(job.job, ""),
+        )
+        for job in report.jobs
+        if is_one_name or not job.is_hidden
+    ]
+    return sorted(jobs, key=lambda job: job.group(LONG_RUN_MS))
+
+
+def has_refused_user(line: JobCrontabLineView) -> bool:
+    """Return whether a line calls the agent as a user who may not run jobs. `is-leader` only reads a file."""
+    return not line.may_claim and line.guard != "is-leader"

@@ -1,0 +1,288 @@
+"""The output of `leader jobs` and `leader jobs NAME`, as pure functions of the read model.
+
+Scripts read the piped tables by position, so new columns are only appended, and only the last has spaces.
+"""
+
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+
+from leader.base.clock import utc_iso
+from leader.base.setting_commands import add_job_user_command
+from leader.display.formatting import NOTE_STYLE, cell, format_age, short_duration
+from leader.display.job_list import (
+    DIFFERENCE_MARK,
+    LONG_RUN_MS,
+    JobStatusPresenter,
+    has_refused_user,
+    labelled_name,
+    name_column,
+    state_cell,
+)
+from leader.display.local_time import local_time, time_cell
+from leader.display.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
+from leader.display.verdict import current_message, describe_problem, with_short_names
+from leader.jobs.crontab.command_labels import shorten_command
+from leader.model.gap import late_delay_ms
+from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem, list_names, names_are
+from leader.problems.verdict import fold_lost_majority, fold_lost_runs
+
+CrontabCommands = Mapping[JobCrontabLineView, str]
+"""The commands of the lines that the user may read on this machine."""
+BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
+UNTRACKED_NOTE = "an is-leader line shows only who led when it was due: leader-once records results"
+DIFFERENCE_NOTE = "its command differs between nodes"
+RUN_COLUMNS = (
+    TableColumn("RESULT", piped_title="STATE"),
+    TableColumn("NODE", min_width=8),
+    TableColumn("AGO"),
+    TableColumn("TOOK", rank=2),
+    TableColumn("CODE", rank=3),
+)
+
+
+def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> TableData:
+    """Build the table of jobs for a terminal, with one line per job at any width."""
+    names = [labelled_name(job.name(), job.label) for job in jobs]
+    # A long run may outlast its node's leadership, so its node matters more than the schedules.
+    has_long_run = any(job.elapsed_ms(run) >= LONG_RUN_MS for job in jobs for run in job.status.running)
+    table = TableData(
+        name_column(names, min_width=28),
+        TableColumn("ELECTION", rank=4),
+        TableColumn("RECENT", rank=2),
+        TableColumn("RESULT"),
+        TableColumn("AGO", implied_value=EMPTY_VALUE),
+        TableColumn("NODE", rank=2 if has_long_run else 4, min_width=8),
+        TableColumn("TOOK", rank=5),
+        TableColumn("NEXT", rank=1),
+        TableColumn("SCHEDULE", rank=3),
+        TableColumn("LINE", rank=3 if any(job.needs_location for job in jobs) else 6),
+        TableColumn("COMMAND", rank=7, min_width=20),
+    )
+    has_several_elections = len({job.status.election for job in jobs}) > 1
+    for job, name in zip(jobs, names, strict=True):
+        status, run = job.status, job.displayed_run
+        command = "" if job.label else next(filter(None, map(commands.get, status.lines)), "")
+        table.add_row(
+            name,
+            cell(status.election) if has_several_elections else EMPTY,
+            job.recent(),
+            job.result(),
+            StyledText(short_duration(job.result_age_ms)),
+            cell(run.node) if run and run.state != "missed" else EMPTY,
+            job.duration(run),
+            job.next_run(),
+            cell(job.schedule),
+            cell(job.short_location),
+            cell(shorten_command(command), "dim"),
+        )
+    return table
+
+
+def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
+    """Build the table that `leader jobs` prints when its output is piped to a script or file."""
+    titles = "MISSED", "INTERRUPTED", "PROBLEM", "NEXT", "ELECTION", "LINE", "SCHEDULE"
+    table = TableData(TableColumn("JOB"), *RUN_COLUMNS, *map(TableColumn, titles))
+    for job in jobs:
+        # A refused call is the job's last run, although nothing may record it.
+        status, run = job.status, None if job.is_refused and not job.status.running else job.last_run
+        state = job.result() if job.is_untracked or job.is_refused else EMPTY
+        missed, interrupted = status.recent.count("missed"), status.recent.count("interrupted")
+        table.add_row(
+            cell(status.job),
+            *(_run_cells(job, run) if run else (state, *[EMPTY] * 4)),
+            StyledText(str(missed)) if missed else EMPTY,
+            StyledText(str(interrupted)) if interrupted else EMPTY,
+            cell(job.problem.kind) if job.problem else EMPTY,
+            job.next_run(prefix=""),
+            cell(status.election),
+            cell(job.location.replace(" ", "?")),
+            cell(job.schedule),
+        )
+    return table
+
+
+def job_notes(
+    jobs: Sequence[JobStatusPresenter], described: Container[tuple[str, ...]] = ()
+) -> Iterator[StyledText]:
+    """Yield the job table's footnotes on problems, disabled jobs and jobs without run history.
+
+    `described` has the keys of the problems that the screen shows elsewhere.
+    """
+    yield from _problem_notes(job for job in jobs if job.problem and job.problem.key not in described)
+    disabled_together: dict[str, list[str]] = {}
+    for job in jobs:
+        if job.status.disabled and job.status.disabled.is_for_all_jobs:
+            disabled_together.setdefault(job.describe_disable(), []).append(job.status.job)
+        elif job.status.disabled:
+            yield cell(f"{job.status.job} is {job.describe_disable()}", NOTE_STYLE)
+    yield from (cell(f"{names_are(names)} {text}", NOTE_STYLE) for text, names in disabled_together.items())
+    if any(job.difference for job in jobs):
+        yield StyledText(f"{DIFFERENCE_MARK} {DIFFERENCE_NOTE}: see leader jobs NAME", NOTE_STYLE)
+    if any(job.is_untracked for job in jobs):
+        yield StyledText(UNTRACKED_NOTE, NOTE_STYLE)
+
+
+def _problem_notes(jobs: Iterable[JobStatusPresenter]) -> Iterator[StyledText]:
+    """Yield one note for all jobs with the same problem, since an outage hits many of them alike."""
+    names_by_note: dict[tuple[str, str], list[str]] = {}
+    lost, short_names = [], {}
+    for job in jobs:
+        if job.problem and job.problem.kind == ProblemKind.LOST_RUNS:
+            lost.append(job.problem)
+            short_names[job.status.job] = job.displayed_name
+        elif message := unlisted_problem(job):
+            note = message.removeprefix(f"{job.status.job} "), job.problem_colour
+            names_by_note.setdefault(note, []).append(job.status.job)
+    for (outcome, colour), names in names_by_note.items():
+        yield cell(f"{'each of ' if len(names) > 1 else ''}{list_names(names)} {outcome}", colour)
+    yield from (cell(with_short_names(it.message, short_names), "yellow") for it in fold_lost_runs(lost))
+
+
+def unlisted_problem(job: JobStatusPresenter) -> str:
+    """Return the message of the job's problem, or "" if its row or the warnings already describe it."""
+    problem, run = job.problem, job.displayed_run
+    # A refused line is among the warnings above the table.
+    if problem is None or job.is_refused:
+        return ""
+    # The row of a stopped run lacks its cause, so that message is kept.
+    is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.INTERRUPTED)
+    # While another run is active, the row shows that run instead of the failure.
+    is_rerunning = run is not None and run.state == "running"
+    if is_failure and not (is_rerunning or job.forecast):
+        return ""
+    return "; ".join(filter(None, (current_message(problem, job.now_ms), problem.forecast)))
+
+
+def cluster_warnings(report: JobStatusReport, problems: Sequence[Problem]) -> Iterator[StyledText]:
+    """Yield warnings about problems of the whole cluster, as opposed to those of a single job."""
+    for problem in fold_lost_majority(problems):
+        if not problem.job and problem.properties.is_in_job_list:
+            yield time_cell(describe_problem(problem, report.now_ms), "bold red")
+    if not report.synced:
+        yield StyledText("this may be out of date: the agent has not yet read the Redis servers", "yellow")
+    if report.outdated_nodes and any(job.disabled for job in report.jobs):
+        nodes = list_names(list(report.outdated_nodes))
+        yield cell(f"the older version of leader on {nodes} still runs disabled jobs", "bold red")
+
+
+def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[OutputPart]:
+    """Describe a job's state and crontab lines."""
+    status = job.status
+    parts: list[OutputPart] = [cell(f"job {job.title}", "bold")]
+    parts += job_state_lines(job)
+    for line in status.lines:
+        command = commands.get(line, "")
+        parts += BLANK, *crontab_line_details(line, command)
+        if command and job.difference:
+            parts.append(StyledText("this is the command on this node", NOTE_STYLE))
+    return parts
+
+
+def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
+    """Describe a job's problem, waits, forecast for a missed run, next run and last success."""
+    parts = []
+    if job.problem:
+        parts.append(cell(current_message(job.problem, job.now_ms), f"bold {job.problem_colour}"))
+    if result := job.is_leader_result:
+        parts.append(cell(f"last due at {local_time(result.due_ms)}: {job.is_leader_state().text}"))
+    parts += (
+        cell(f"run of {local_time(run.started_ms)}: waiting for {job.waiting_for[run.id]}", "yellow")
+        for run in job.status.running
+        if run.id in job.waiting_for
+    )
+    if job.forecast and not job.is_interrupted:  # the message of an interrupted run has its forecast
+        due = local_time(job.forecast.tick_ms)
+        parts.append(cell(f"missed run of {due}: {job.forecast.describe()}", "bold yellow"))
+    if job.difference:
+        groups = job.difference.describe()
+        parts.append(
+            cell(f"its command or settings differ between {groups}; deploy the same line to all", NOTE_STYLE)
+        )
+    return [*parts, *_schedule_lines(job)]
+
+
+def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
+    """Describe whether a job is scheduled, its next run and its last success."""
+    status, parts = job.status, []
+    if status.disabled:
+        parts.append(cell(job.describe_disable(), NOTE_STYLE))
+    if job.is_missing_on_leader:
+        parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
+    elif job.next_run_ms is not None and not (status.disabled or job.is_user_refused or job.is_in_outage):
+        parts.append(StyledText(f"next run {job.next_run().text}, at {local_time(job.next_run_ms)}"))
+    if (success_ms := status.last_success_ms) is not None:
+        age = format_age(max(0, job.now_ms - success_ms))
+        parts.append(StyledText(f"last success {age}, at {local_time(success_ms)}"))
+    # An older agent lists successful runs, but does not report the time of the last one.
+    elif status.recent and "done" not in status.recent:
+        parts.append(StyledText("no successful run is recorded"))
+    if status.removed:
+        advice = "" if status.is_hidden or status.disabled else "; leader job clear hides it"
+        parts.append(StyledText(f"its line was removed from all crontabs{advice}", NOTE_STYLE))
+    if not status.recent:
+        parts.append(StyledText(UNTRACKED_NOTE if job.is_untracked else "it has never run"))
+    return parts
+
+
+def crontab_line_details(line: JobCrontabLineView, command: str = "") -> Iterator[StyledText]:
+    """Describe a crontab line's location, user and schedule, followed by `command`."""
+    origin = f"{line.file}:{line.number} on {list_names(list(line.nodes))}"
+    yield cell(f"{origin} (user {line.user}, {line.guard}, {line.time_zone})")
+    yield cell(f"{line.schedule}  {command}".rstrip(), "bold")
+    if has_refused_user(line):
+        yield cell(f"this line cannot run: run `{add_job_user_command(line.user)}` on every node", "red")
+
+
+def run_table(*jobs: JobStatusPresenter, notes: JobRunNotes | None = None) -> TableData:
+    """Build a table of the jobs' recent runs, grouped by job and newest first within each job.
+
+    Several jobs are passed when the same job name exists in more than one election.
+    """
+    notes = notes or JobRunNotes()
+    table = TableData(
+        TableColumn("STARTED", piped_title="TICK"),
+        *RUN_COLUMNS,
+        TableColumn("TERM", rank=4),
+        TableColumn("MANUAL", rank=1),
+        TableColumn("ELECTION", rank=1),
+        TableColumn("ATTEMPTS", rank=1),
+        TableColumn("LATE", rank=1),
+        TableColumn("CAUSE", implied_value=EMPTY_VALUE),
+    )
+    for job in jobs:
+        election = cell(job.status.election if len(jobs) > 1 else "")
+        for run in job.status.runs:
+            term, manual = EMPTY._replace(piped_text=str(run.term or "")), cell("yes" if run.manual else "")
+            late = cell(short_duration(delay_ms) if (delay_ms := late_delay_ms(run.id)) else "")
+            started, attempts = time_cell(utc_iso(run.started_ms)), cell(str(notes.attempts.get(run.id, "")))
+            cause = cell(notes.stop_causes.get(run.id, ""))
+            table.add_row(started, *_run_cells(job, run), term, manual, election, attempts, late, cause)
+    return table
+
+
+def piped_run_table(jobs: Sequence[JobStatusPresenter], notes: JobRunNotes) -> TableData:
+    """Build the table of `leader jobs NAME` for a pipe. No text precedes it, so it also has the forecast."""
+    runs = run_table(*jobs, notes=notes)
+    forecasts = []
+    for job in jobs:
+        waiting = (run.id for run in job.status.running if run.id in job.waiting_for)
+        waits = {run_id: f"it is waiting for {job.waiting_for[run_id]}" for run_id in waiting}
+        lost_state = "interrupted" if job.is_interrupted else "missed"
+        lost = next((run for run in job.status.runs if run.state == lost_state), None)
+        text = job.forecast.describe(is_rerun=job.is_interrupted) if job.forecast else ""
+        forecasts += [cell(text if run is lost else waits.get(run.id, "")) for run in job.status.runs]
+    table = TableData(*runs.columns, TableColumn("FORECAST"))
+    for row, forecast in zip(runs.rows, forecasts, strict=True):
+        table.add_row(*row, forecast)
+    return table
+
+
+def _run_cells(job: JobStatusPresenter, run: JobRunSummary) -> tuple[StyledText, ...]:
+    return (
+        state_cell(run, job.waiting_for),
+        cell(run.node),
+        StyledText(job.age(run)),
+        job.duration(run),
+        EMPTY if run.code is None else StyledText(str(run.code)),
+    )

@@ -1,0 +1,56 @@
+"""The services as `leader status`, `top` and the page show them."""
+
+from collections.abc import Iterator, Sequence
+
+from leader.base.durations import format_duration
+from leader.display.formatting import cell
+from leader.display.table import StyledText
+from leader.model.services import FAILING_MARK_MS, ServiceState, ServiceStatus
+from leader.problems.model import list_names
+
+
+def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> Iterator[StyledText]:
+    """Yield a line such as "service worker is running on web1; waiting on web2, web3" for each service."""
+    for service in services:
+        name = f"{service.name} of {service.election}" if with_election else service.name
+        parts = [f"service {name} {_describe_leader(service)}"]
+        states = filter(service.nodes_in_state, ServiceState)
+        parts += (_describe_followers(service, state) for state in states)
+        yield cell("; ".join(parts), _style(service))
+
+
+def brief_service(service: ServiceStatus) -> StyledText:
+    """Describe a service on its leader, and on other nodes only if it has failed there."""
+    failing = service.nodes_in_state(ServiceState.FAILING)
+    elsewhere = f", {_describe_followers(service, ServiceState.FAILING)}" if failing else ""
+    return cell(f"{service.name} {_describe_leader(service)}{elsewhere}", _style(service))
+
+
+def _is_running(service: ServiceStatus) -> bool:
+    return service.on_leader is not None and service.on_leader.state is ServiceState.RUNNING
+
+
+def _style(service: ServiceStatus) -> str:
+    return "" if _is_running(service) else "yellow"
+
+
+def _describe_followers(service: ServiceStatus, state: ServiceState) -> str:
+    """Name the followers in a state. They start no service, so a failure dates from when they led."""
+    nodes = list_names(service.nodes_in_state(state))
+    if state is ServiceState.FAILING and (_is_running(service) or not service.leader):
+        return f"failed earlier on {nodes} (shown for {format_duration(FAILING_MARK_MS)})"
+    return f"{state} on {nodes}"
+
+
+def _describe_leader(service: ServiceStatus) -> str:
+    if not service.leader:
+        return "has no leader"
+    if not service.is_leader_reporting:
+        return f"may be running on {service.leader}, which reports no services"
+    report = service.on_leader
+    if report and report.is_ready_to_start:
+        return f"has not started yet on {service.leader}"
+    if report and report.is_drained:
+        return f"is stopped by a drain on {service.leader}"
+    exit_code = f" (exit code {report.exit_code})" if report and report.exit_code is not None else ""
+    return f"is {report.state if report else ServiceState.ABSENT} on {service.leader}{exit_code}"

@@ -1,0 +1,287 @@
+"""The tables of `leader status` and the web page, as pure functions of the read model.
+
+They depend on neither the agent nor the terminal, so values look the same wherever they are shown.
+"""
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+
+from leader.base.durations import format_duration
+from leader.base.plurals import format_server_share
+from leader.base.snapshot import (
+    REJECTED_REASON,
+    ClusterStatusView,
+    ElectionRole,
+    ElectionView,
+    HostResourceUsage,
+    NodePauseView,
+    NodeView,
+    describe_clock_skew,
+)
+from leader.display.formatting import (
+    NO_MAJORITY_CONSEQUENCE,
+    cell,
+    describe_leaderless,
+    format_age,
+    leader_cell,
+    role_cell,
+    short_duration,
+)
+from leader.display.local_time import time_cell
+from leader.display.table import OutputPart, StyledText, TableColumn, TableData
+
+
+def status_report(view: ClusterStatusView) -> list[OutputPart]:
+    """Build the report on elections, Redis servers and nodes as one node sees them."""
+    return [
+        headline(view),
+        *summary_lines(view),
+        *section(election_table(view)),
+        *section(instance_table(view)),
+        *section(node_table(view)),
+    ]
+
+
+def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
+    """Return the summary of the cluster's health, followed by any warnings.
+
+    A warning appears if this node is paused or fails its health check. Clock skew between nodes
+    and a possibly mistyped cluster name also cause warnings.
+    """
+    lines: list[OutputPart] = [quorum_line(view)]
+    if view.pause:
+        lines.append(time_cell(describe_pause(view.node, view.pause), "bold yellow"))
+    if view.unfit:
+        lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
+    return [*lines, *cluster_notes(view)]
+
+
+def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
+    """Return the warnings about clock skew and a possibly mistyped cluster name."""
+    lines = []
+    if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
+        lines.append(
+            cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "yellow")
+        )
+    if view.other_clusters:
+        others = ", ".join(view.other_clusters)
+        lines.append(
+            cell(
+                f"this node is alone in cluster {view.cluster}, and its Redis servers also serve {others}: "
+                "if they belong together, set the same cluster name on every node",
+                "yellow",
+            )
+        )
+    return lines
+
+
+def section(table: TableData) -> Iterable[OutputPart]:
+    """Return a blank line and the table, or nothing if the table has no rows."""
+    return (StyledText(""), table) if table.rows else ()
+
+
+def headline(view: ClusterStatusView) -> StyledText:
+    """Return the first line of the status report.
+
+    It shows the cluster and node names, lease duration, configuration generation, pending configuration
+    changes and software version.
+    """
+    changes = f" ({view.changes})" if view.changes else ""
+    return cell(
+        f"cluster {view.cluster}, node {view.node}: lease {format_duration(view.lease_ms)}, "
+        f"generation {view.generation}{changes}, leader {view.version}"
+    )
+
+
+def quorum_line(view: ClusterStatusView) -> StyledText:
+    """Summarize the Redis servers and the elections in one line.
+
+    It says whether a majority of the Redis servers is available, how many more may fail, and which
+    elections have no leader.
+    """
+    servers = describe_servers(view) + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
+    if leaderless := list(describe_leaderless(view.elections)):
+        return cell("; ".join([servers, *leaderless]), "bold red")
+    has_spare = view.tolerates > 0 and not view.starting_servers()
+    return cell(servers, "bold red" if view.tolerates < 0 else "green" if has_spare else "yellow")
+
+
+def describe_servers(view: ClusterStatusView) -> str:
+    """Say how many Redis servers respond, and how many more may fail once all of those can vote."""
+    starting = view.starting_servers()
+    if not starting or view.tolerates < 0:
+        return view.verdict
+    share = format_server_share(sum(each.votes for each in view.instances), len(view.instances), "respond")
+    return f"{share}; {', '.join(starting)} cannot vote yet"
+
+
+def describe_pause(node: str, pause: NodePauseView) -> str:
+    """Describe who paused this node, for how long, and why."""
+    left = "until `leader resume`"
+    if pause.remaining_ms is not None:
+        left = f"for {short_duration(pause.remaining_ms)} more, or {left}"
+    reason = f": {pause.reason}" if pause.reason else ""
+    return f"this node, {node}, was paused by {pause.by} at {pause.since} {left}{reason}"
+
+
+def election_table(view: ClusterStatusView) -> TableData:
+    """Build a table with one row per election."""
+    table = TableData(
+        TableColumn("ELECTION", min_width=10),
+        TableColumn("LEADER", min_width=10),
+        TableColumn("TERM", rank=4),
+        TableColumn("THIS NODE IS", rank=1),
+        TableColumn("FOR", rank=3),
+        TableColumn("LEASE LEFT", rank=2),
+        TableColumn("REMARK", is_note=True),
+    )
+    for election in view.elections:
+        table.add_row(
+            cell(election.election),
+            leader_cell(election),
+            cell(str(election.term)),
+            role_cell(election.role),
+            cell(short_duration(election.since_ms)),
+            cell(short_duration(election.remaining_ms) if election.role is ElectionRole.HOLDER else ""),
+            time_cell(remark(election)),
+        )
+    return table
+
+
+def remark(election: ElectionView) -> str:
+    """Explain why this node is not the leader; return "" if it is simply because another node leads."""
+    return "" if election.reason == f"{election.leader} leads" else election.reason
+
+
+def instance_table(view: ClusterStatusView) -> TableData:
+    """Build a table with each Redis server's voting state, latency and current problem."""
+    table = TableData(
+        TableColumn("REDIS SERVER", min_width=8, piped_title="INSTANCE"),
+        TableColumn("VOTES"),
+        TableColumn("MEDIAN", rank=1),
+        TableColumn("P99", rank=3),
+        TableColumn("ANSWERED", rank=2),
+        TableColumn("VERSION", rank=4, piped_title="SERVER"),
+        TableColumn("PROBLEM", is_note=True),
+    )
+    starting = view.starting_servers()
+    for instance in view.instances:
+        votes = instance.votes and instance.name not in starting
+        table.add_row(
+            cell(instance.name, "red" if instance.problem else ""),
+            cell(*(("yes", "green") if votes else ("no", "bold red"))),
+            cell(_round_trip(instance.round_trip_ms)),
+            cell(_round_trip(instance.round_trip_p99_ms)),
+            cell(format_age(instance.answered_ms_ago)),
+            cell(instance.server),
+            cell(instance.problem, "red"),
+        )
+    return table
+
+
+def _round_trip(milliseconds: float | None) -> str:
+    return "" if milliseconds is None else f"{milliseconds:.2f}ms"
+
+
+# Nodes.
+
+
+class NodeEligibilityState(StrEnum):
+    """Whether a node is eligible to become leader (READY) or, if not, the reason.
+
+    If several reasons apply, the one listed first is shown.
+    """
+
+    REJECTED = "rejected"
+    PAUSED = "paused"
+    UNFIT = "unfit"
+    CUT_OFF = "cut off"
+    SILENT = "silent"
+    READY = "ready"
+
+
+def node_table(view: ClusterStatusView) -> TableData:
+    """Build a table of the cluster's nodes and their roles.
+
+    If there are several elections, each row lists the elections that the node leads instead of a role.
+    """
+    several = len(view.elections) > 1
+    only = view.elections[0].election if view.elections else ""
+    table = TableData(
+        TableColumn("NODE", min_width=8),
+        TableColumn("LEADS" if several else "ROLE", min_width=16),
+        TableColumn("STATE"),
+        TableColumn("PRIORITY", rank=2),
+        TableColumn("LAST SEEN", rank=1),
+        TableColumn("VERSION", rank=3),
+        TableColumn("LOAD", rank=4),
+        TableColumn("MEMORY", rank=5),
+        TableColumn("DISK FREE", rank=6, min_width=9),
+        TableColumn("REASON", is_note=True),
+    )
+    for node in view.nodes:
+        table.add_row(
+            cell(node.name, "bold" if node.name == view.node else ""),
+            _led_elections_cell(node.roles) if several else role_cell(node.roles.get(only, "")),
+            state_cell(node, view.lease_ms),
+            cell(_priority_range(node.priority)),
+            cell(format_age(node.seen_ms_ago)),
+            cell(node.version),
+            *_vitals(node.vitals),
+            time_cell(node.reason, "yellow"),
+        )
+    return table
+
+
+def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
+    """Return the most significant reason why a node cannot lead, or READY."""
+    if node.reason.startswith(REJECTED_REASON) and node.seen_ms_ago < lease_ms:
+        return NodeEligibilityState.REJECTED
+    # A replica that is killed during its stop leaves a pause behind, which nobody can end.
+    if node.paused and (node.seen_ms_ago < lease_ms or not node.sees_majority):
+        return NodeEligibilityState.PAUSED
+    if not node.fit:
+        return NodeEligibilityState.UNFIT
+    if not node.sees_majority:
+        return NodeEligibilityState.CUT_OFF
+    return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
+
+
+def state_cell(node: NodeView, lease_ms: int) -> StyledText:
+    """Return a cell with the node's state, highlighted unless it is ready."""
+    state = node_state(node, lease_ms)
+    return cell(state, "" if state is NodeEligibilityState.READY else "yellow")
+
+
+def is_observer(roles: Mapping[str, str]) -> bool:
+    """Return whether a node with these roles only observes in all its elections."""
+    return set(roles.values()) == {ElectionRole.OBSERVER}
+
+
+def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
+    """Return a table cell listing the elections that a node leads, or `observer` if it can never lead."""
+    led = [election for election, role in roles.items() if role == ElectionRole.HOLDER]
+    if is_observer(roles):
+        return cell("observer", "dim")
+    number = f"{len(led)}: " if len(led) > 1 else ""
+    return cell(number + ", ".join(led) if led else "", "bold green" if led else "")
+
+
+def _priority_range(priority: Mapping[str, int]) -> str:
+    """Format a node's priority, as a range if it differs between elections."""
+    if not priority:
+        return ""
+    lowest, highest = min(priority.values()), max(priority.values())
+    return str(highest) if lowest == highest else f"{lowest}-{highest}"
+
+
+def _vitals(vitals: HostResourceUsage | None) -> tuple[StyledText, StyledText, StyledText]:
+    """Return a node's table cells for load per CPU, memory usage and free space on its fullest disk."""
+    if vitals is None:
+        return cell(""), cell(""), cell("")
+    path, free = min(vitals.free_disk_percent.items(), key=lambda disk: disk[1], default=("", 0.0))
+    return (
+        cell(f"{vitals.load_per_cpu:.2f}"),
+        cell(f"{vitals.memory_percent:.0f}%"),
+        cell(f"{free:.0f}% {path}" if path else ""),
+    )

@@ -1,0 +1,120 @@
+"""The actions of `leader top`. Each checks that it can work here, asks for confirmation, and then acts.
+
+The agent decides again when it gets the request. The checks only spare the user a pointless confirmation.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager
+
+from leader.base.immutable import immutable
+from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
+from leader.display.election import ineligibility_reason
+from leader.display.formatting import election_suffix
+from leader.display.job_list import JobStatusPresenter
+from leader.display.top import dialogs
+from leader.display.top.following import DashboardAgentClient, fetch_safeguards_lost_by_pause
+from leader.fastpath import quote
+from leader.model.job_status import is_untracked
+from leader.problems.model import list_names
+
+NO_JOB_MESSAGE = "choose a job in pane 0 or 5 first"
+
+
+class ActionDeclinedError(Exception):
+    """The user has not confirmed an action."""
+
+
+@immutable
+class DashboardActions:
+    """Each method returns its result or its refusal as a message, or raises an error of the agent's client.
+
+    `confirm` shows a prompt, and raises `ActionDeclinedError` unless the user agrees.
+    """
+
+    agent: DashboardAgentClient
+    view: ClusterStatusView
+    outdated_nodes: tuple[str, ...]
+    confirm: Callable[[str], Awaitable[None]]
+
+    async def step_down(self, election: ElectionView | None) -> str:
+        """Hand over the leadership of an election."""
+        if election is None:
+            return "choose an election in pane 1 first"
+        if refusal := _step_down_refusal(self.view, election):
+            return refusal
+        await self.agent.check_allowed(f"/v1/elections/{quote(election.election)}/step-down")
+        await self.confirm(dialogs.step_down_prompt(self.view, election))
+        successor = (await self.agent.step_down(election.election)).get("successor") or "another node"
+        return f"{successor} may lead{election_suffix(self.view.elections, election.election)} now"
+
+    async def pause(self) -> str:
+        """Keep this node from leading."""
+        await self.agent.check_allowed("/v1/pause")
+        await self.confirm(dialogs.pause_prompt(self.view, await fetch_safeguards_lost_by_pause(self.agent)))
+        await self.agent.pause()
+        return f"{self.view.node} is paused; u resumes it"
+
+    async def resume(self) -> str:
+        """End this node's pause."""
+        if self.view.pause:
+            await self.agent.check_allowed("/v1/resume")
+            await self.confirm(dialogs.resume_prompt(self.view))
+            if (await self.agent.resume()).get("resumed"):
+                return f"{self.view.node} may lead again"
+        return f"{self.view.node} is not paused"
+
+    async def change_job(self, job: JobStatusPresenter | None, action: str) -> str:
+        """Disable, enable or clear a job."""
+        if job is None:
+            return NO_JOB_MESSAGE
+        if refusal := _job_change_refusal(self.view, job, action, self.outdated_nodes):
+            return refusal
+        name = job.status.job
+        await self.agent.check_allowed(f"/v1/jobs/{quote(name)}/{action}")
+        await self.confirm(dialogs.job_prompt(job, action))
+        response = await self.agent.job_action(name, job.status.election, action)
+        result = {"disable": "disabled; x enables it", "enable": "enabled", "clear": "cleared"}[action]
+        return response.get("warning") or f"{name} is {result}"
+
+    async def run_job(
+        self, job: JobStatusPresenter | None, suspend: Callable[[], AbstractContextManager[None]]
+    ) -> str:
+        """Run a job on the terminal, which `suspend` frees."""
+        if job is None:
+            return NO_JOB_MESSAGE
+        name, election = job.status.job, job.status.election
+        await self.agent.check_run(name, election)
+        await self.confirm(dialogs.job_prompt(job, "run"))
+        # The call blocks on purpose: nothing may redraw the screen while the job writes to it.
+        with suspend():
+            return f"leader job run {name} ended with exit code {self.agent.run_job(name, election)}"
+
+
+def _step_down_refusal(view: ClusterStatusView, election: ElectionView) -> str:
+    name, leader = election_suffix(view.elections, election.election), election.leader
+    if election.role is not ElectionRole.HOLDER:
+        nobody = f"who does is unknown: {election.unknown}" if election.unknown else "nobody does"
+        where = f"{leader} does: run `leader step-down{name}` there" if leader else nobody
+        return f"{view.node} does not lead{name}; {where}"
+    others = (node for node in view.nodes if node.name != view.node and election.election in node.priority)
+    if all(ineligibility_reason(view, election, node) for node in others):
+        return f"no other node can lead{name}; `leader step-down --force{name}` steps down anyway"
+    return ""
+
+
+def _job_change_refusal(
+    view: ClusterStatusView, job: JobStatusPresenter, action: str, outdated_nodes: tuple[str, ...]
+) -> str:
+    status = job.status
+    if action == "disable" and is_untracked(status.lines):
+        return (
+            f"{status.job} is guarded by is-leader, so it cannot be disabled: use leader once or leader-once"
+        )
+    if view.tolerates < 0:
+        return f"this node cannot {action} a job without a majority of the Redis servers"
+    if action == "disable" and outdated_nodes:
+        nodes = list_names(list(outdated_nodes))
+        return f"the older version of leader on {nodes} would still run a disabled job: upgrade it"
+    if action == "clear" and not job.can_be_cleared:
+        return f"{status.job} has no alert to clear"
+    return ""

@@ -1,0 +1,222 @@
+"""The dialog of `leader top` that shows one job's crontab lines, runs and last failure."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import ClassVar
+
+from textual.app import ComposeResult
+from textual.binding import BindingType
+from textual.containers import VerticalScroll
+from textual.widgets import Static
+
+from leader.base.snapshot import ClusterStatusView
+from leader.display.formatting import cell, short_duration
+from leader.display.job_list import STATE_STYLES, JobStatusPresenter, describe_state
+from leader.display.jobs import BLANK, CrontabCommands, job_details
+from leader.display.local_time import local_time, with_local_times
+from leader.display.logged_runs import (
+    LOGGED_RUN_COLUMNS,
+    describe_run,
+    job_listing_note,
+    run_row,
+    runs_of_job,
+)
+from leader.display.table import OutputPart, StyledText
+from leader.display.terminal import TerminalReportRenderer
+from leader.display.top import key_hints
+from leader.display.top.dialogs import LiveDialog
+from leader.display.top.following import (
+    REFRESH_S,
+    AgentOfflineError,
+    AgentRejectedRequestError,
+    DashboardAgentClient,
+)
+from leader.display.top.output_dialog import OutputDialog
+from leader.display.top.panes import DashboardPaneRow, LazyRows
+from leader.display.top.widgets import LiveTable
+from leader.model.job_status import (
+    JobOutputView,
+    JobRunNotes,
+    JobRunSummary,
+    JobStatus,
+    JobStatusReport,
+    decode_job_document,
+)
+from leader.model.run_log import ListedRun, RunListing
+from leader.model.runs import RunState
+
+REQUEST_ERRORS = AgentOfflineError, AgentRejectedRequestError, ValueError
+POLLS_PER_RETRY = 10
+
+
+class JobDialog(LiveDialog):
+    """Keeps one job current. `find` returns its entry in the job list."""
+
+    AUTO_FOCUS = "LiveTable"
+    BINDINGS: ClassVar[list[BindingType]] = [
+        ("enter", "open_run"),
+        ("R", "app.run_job"),
+        ("x", "app.toggle_job"),
+        ("c", "app.clear_job"),
+        ("question_mark", "app.help"),
+    ]
+
+    def __init__(
+        self,
+        agent: DashboardAgentClient,
+        find: Callable[[], JobStatusPresenter | None],
+        view: Callable[[], ClusterStatusView | None],
+        status_line: Callable[[], str],
+    ) -> None:
+        super().__init__(status_line)
+        self._agent, self._find, self._view = agent, find, view
+        self._status: JobStatus | None = None
+        """Unlike the entry in the job list, it has the recent runs."""
+        self._is_fetched = asyncio.Event()
+        self._commands: CrontabCommands = {}
+        self._notes = JobRunNotes()
+        self._listing: RunListing | None = None
+        self._listing_note = ""
+        self._runs: dict[str, ListedRun] = {}
+        self._failure: list[OutputPart] = []
+        self._failure_version: object = None
+        self._shown: dict[str, list[OutputPart]] = {}
+        self._table = LiveTable(id="runs")
+
+    def compose(self) -> ComposeResult:
+        """Create the details, the runs, the last failure and the key hint."""
+        yield VerticalScroll(Static(id="details"), classes="page details")
+        yield self._table
+        yield Static(id="notes", classes="hint")
+        yield VerticalScroll(Static(id="failure"), classes="page failure")
+        yield self._footer
+
+    def on_mount(self) -> None:
+        """Poll the job until the dialog closes. A slow run log delays nothing else."""
+        self.query_one(".failure").anchor()
+        self.run_worker(self._poll_status())
+        self.run_worker(self._poll_log())
+
+    def find_job(self) -> JobStatusPresenter | None:
+        """Return the job with its latest status and its exact name, or None if it no longer exists."""
+        job = self._find()
+        return job and job._replace(status=self._status or job.status, short_name="")
+
+    def hints(self) -> list[str]:
+        """Return the hints of the keys that work for this job."""
+        output = ["enter output"] if self._runs else []
+        return ["escape back", *output, *key_hints.for_job(self._view(), self.find_job()), "tab focus"]
+
+    def draw(self) -> None:
+        """Refresh all parts. Until the user moves it, the cursor is on the run of the job list."""
+        super().draw()
+        job = self.find_job()
+        details = job_details(job, self._commands) if job else [cell("this job no longer exists")]
+        self._show("#details", [part for part in details if part != BLANK])
+        self._show("#notes", [cell(self._listing_note, "dim")] * bool(self._listing_note) + self._failure[:1])
+        self._show("#failure", self._failure[1:])
+        # The titles and a blank line take two rows. A higher table would push the failure to the bottom.
+        self._table.styles.max_height = len(self._runs) + 2
+        if job and self._runs:
+            rows = LazyRows(
+                self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms, job.waiting_for))
+            )
+            run = job.displayed_run
+            self._table.show(LOGGED_RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
+
+    def _show(self, selector: str, parts: list[OutputPart]) -> None:
+        if self._shown.get(selector) != parts:
+            self._shown[selector], widget = parts, self.query_one(selector, Static)
+            widget.display = bool(parts)
+            widget.update(TerminalReportRenderer(parts))
+
+    async def action_open_run(self) -> None:
+        """Show the output of the selected run. A quick second Enter comes before the runs do."""
+        await self._is_fetched.wait()
+        job, run = self.find_job(), self._runs.get(self._table.selected)
+        if job and run:
+            heading = partial(self._describe, (job.label and job.label.text) or job.status.job, run)
+            self.app.push_screen(
+                OutputDialog(heading, self._agent.run_output(job.status, run), self._status_line)
+            )
+
+    def _describe(self, name: str, run: ListedRun) -> StyledText:
+        run, job = self._runs.get(_run_key(run), run), self.find_job()
+        text = with_local_times(describe_run(name, run))
+        if job and run.state == RunState.RUNNING:
+            text += f", {short_duration(job.elapsed_ms(run))} so far"
+        return cell(text, f"bold {STATE_STYLES.get(run.state, '')}")
+
+    # Requests.
+
+    def _merge_runs(self) -> None:
+        if job := self.find_job():
+            runs = runs_of_job(job.status, self._notes, self._listing.runs if self._listing else ())
+            self._runs = {_run_key(run): run for run in runs}
+        self.draw()
+
+    async def _poll_status(self) -> None:
+        while True:
+            before = self._status, self._notes
+            try:
+                if job := self._find():
+                    await self._fetch(job.status)
+            except REQUEST_ERRORS as error:
+                self._failure, self._failure_version = [cell(str(error), "yellow")], None
+            if self._status is None or before != (self._status, self._notes):
+                self._merge_runs()
+            self._is_fetched.set()
+            await asyncio.sleep(REFRESH_S)
+
+    async def _poll_log(self) -> None:
+        """Read the log after each change of the job's runs. A request makes the agent write and scan it."""
+        await self._is_fetched.wait()
+        listed_runs, polls = None, 0
+        while True:
+            job, polls = self.find_job(), polls + 1
+            is_incomplete = self._listing is None or self._listing.is_copying or self._listing.storage_problem
+            if job and (job.status.runs != listed_runs or (is_incomplete and polls > POLLS_PER_RETRY)):
+                listing, listed_runs, polls = None, job.status.runs, 0
+                with suppress(*REQUEST_ERRORS):
+                    listing = decode_job_document(RunListing, await self._agent.runs(job.status))
+                self._listing = listing
+                self._listing_note = "" if job.is_untracked else job_listing_note(job.status.job, listing)
+                self._merge_runs()
+            await asyncio.sleep(REFRESH_S)
+
+    async def _fetch(self, job: JobStatus) -> None:
+        """Refresh the job's status, commands and last failure.
+
+        The failure's output is requested only when it may have changed. Otherwise, a user without permission
+        would fill the agent's log with denied requests.
+        """
+        document = await self._agent.job_status(job.job)
+        report = decode_job_document(JobStatusReport, document)
+        job = next((each for each in report.jobs if each.election == job.election), job)
+        if job != self._status:
+            self._status, self._commands = job, self._agent.read_commands(report)
+        self._notes = decode_job_document(JobRunNotes, await self._agent.run_notes(job.job))
+        failures = [run.id for run in job.runs if describe_state(run, {}) in ("failed", "stopped")]
+        if self._failure_version != (job.has_output, failures):
+            self._failure = await self._fetch_failure(job) if job.has_output or failures else []
+            self._failure_version = job.has_output, failures
+
+    async def _fetch_failure(self, job: JobStatus) -> list[OutputPart]:
+        """Return a heading and the output, or only the reason why there is none."""
+        try:
+            output = decode_job_document(
+                JobOutputView, await self._agent.job_action(job.job, job.election, "logs")
+            )
+        except AgentRejectedRequestError as error:
+            return [cell(str(error), "dim")]
+        title = "end of the output" if output.truncated else "output"
+        origin = f"of the failed run at {local_time(output.run.started_ms)} on {output.run.node}"
+        lines = [cell(line.expandtabs() or " ") for line in output.text.splitlines()]
+        return [cell(f"{title} {origin}", "bold"), *(lines or [cell("(empty)", "dim")])]
+
+
+def _run_key(run: JobRunSummary) -> str:
+    """Return a row's identity. The IDs of skips and misses repeat."""
+    return f"{run.started_ms}/{run.id}"

@@ -1,0 +1,204 @@
+"""The data behind `leader top`: cached status, history, jobs and events, with durations kept current.
+
+This module does no I/O of its own. Callers pass in the time in nanoseconds.
+"""
+
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
+from typing import Any
+
+from leader.base.durations import MILLISECOND_NS
+from leader.base.snapshot import (
+    ClusterStatusView,
+    ElectionView,
+    LeadershipHistoryView,
+)
+from leader.display.decode import read_history, read_job, read_verdict
+from leader.display.job_list import JobStatusPresenter, summarize_jobs, with_labels
+from leader.display.top.past import StreamEvent, job_events, past_events
+from leader.jobs.crontab.command_labels import JobLabels
+from leader.membership.service_fields import decode_service_status
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import JobRunSummary, JobStatusReport, decode_job_document
+from leader.model.services import ServiceStatus
+from leader.problems.safeguards import SafeguardReport
+from leader.problems.verdict import Verdict
+
+MAX_EVENTS = 500
+MAX_TIMESTAMP = "9999"
+MAX_COUNTDOWN_LEASES = 0.1
+"""Countdowns stop after this part of a lease, or a late poll would look like a late renewal."""
+NO_HISTORY = LeadershipHistoryView((), ())
+
+
+@dataclass
+class DashboardStateCache:
+    """The dashboard's cache of the agent's latest responses and their arrival times.
+
+    `view` holds the agent's status, and is None until the first response.
+    """
+
+    read_labels: Callable[[JobStatusReport], JobLabels]
+    view: ClusterStatusView | None = None
+    status_ns: int = 0
+    is_online: bool = False
+    events: deque[StreamEvent] = field(default_factory=lambda: deque(maxlen=MAX_EVENTS))
+    history: LeadershipHistoryView = NO_HISTORY
+    history_ns: int = 0
+    is_backfilled: bool = False
+    """Whether `events` has been backfilled from the history."""
+    job_status: JobStatusReport | None = None
+    job_status_error: str = ""
+    """Why the last request for `job_status` failed, or "" if it succeeded."""
+    verdict: Verdict | None = None
+    verdict_error: str = ""
+    """Why the agent's last response had no verdict. It is "" after a verdict, and without a response."""
+    safeguards: SafeguardReport | None = None
+    scanned_leaders: Mapping[str, str] = field(default_factory=dict)
+    annotations: AnnotationReport | None = None
+    services: Sequence[ServiceStatus] | None = None
+    """None if the agent cannot report them."""
+    _job_events: Sequence[StreamEvent] = ()
+    _labels: JobLabels = field(default_factory=dict)
+    _labelled_lines: object = None
+    _job_list: Mapping[str, JobStatusPresenter] = field(default_factory=dict)
+    _job_list_inputs: object = None
+    _short_names: Mapping[str, str] = field(default_factory=dict)
+    _runs: Mapping[tuple[str, str], Sequence[JobRunSummary]] = field(default_factory=dict)
+
+    def update_history(self, document: Mapping[str, Any], now: int) -> None:
+        """Cache the agent's history of leaders and incidents.
+
+        The first call also adds events from before the dashboard started to its event log.
+
+        Raises:
+            ValueError: The response is incompatible with this version.
+        """
+        self.history, self.history_ns = read_history(document), now
+        if not self.is_backfilled:
+            self.is_backfilled = True
+            since = str(self.events[-1]["at"]) if self.events else MAX_TIMESTAMP
+            earlier = [event for event in past_events(self.history) if event["at"] < since]
+            self.events.extend(earlier[: MAX_EVENTS - len(self.events)])
+
+    def update_jobs(self, document: Mapping[str, Any], _now: int) -> None:
+        """Store a jobs response.
+
+        Raises:
+            ValueError: The response is incompatible with this version.
+        """
+        jobs = tuple(map(read_job, document.get("jobs", ())))
+        self._job_events = sorted(job_events(jobs), key=itemgetter("at"), reverse=True)
+
+    def update_job_status(self, document: Mapping[str, Any], _now: int) -> None:
+        """Store a job status response; raise ValueError if it is incompatible."""
+        self.job_status = report = decode_job_document(JobStatusReport, document)
+        self.job_status_error = ""
+        # A generated name changes with its command, so the crontabs need not be read at each poll.
+        lines = [
+            (job.job, line.file, line.number, line.schedule, line.nodes)
+            for job in report.jobs
+            for line in job.lines
+        ]
+        if lines != self._labelled_lines:
+            self._labels, self._labelled_lines = self.read_labels(report), lines
+
+    def update_runs(self, document: Mapping[str, Any], _now: int) -> None:
+        """Store the runs in the job status response of one name; raise ValueError if it is incompatible."""
+        report = decode_job_document(JobStatusReport, document)
+        self._runs = {(job.job, job.election): job.runs for job in report.jobs}
+
+    def runs_of(self, job: JobStatusPresenter | None) -> Sequence[JobRunSummary]:
+        """Return a job's recent runs, or none if the last response was about another job."""
+        return self._runs.get((job.status.job, job.status.election), ()) if job else ()
+
+    def update_services(self, document: Mapping[str, Any] | None, _now: int) -> None:
+        """Store a services response. An incompatible one leaves them unknown."""
+        try:
+            self.services = list(map(decode_service_status, (document or {})["services"]))
+        except (KeyError, TypeError, ValueError):
+            self.services = None
+
+    def update_annotations(self, document: Mapping[str, Any], _now: int) -> None:
+        """Store an annotations response; raise ValueError if it is incompatible."""
+        self.annotations = decode_job_document(AnnotationReport, document)
+
+    def update_scanned_leaders(self, leaders: Mapping[str, str], _now: int) -> None:
+        """Store the leader of each election whose crontab scan is complete."""
+        self.scanned_leaders = leaders
+
+    def update_verdict(self, document: Mapping[str, Any], now: int) -> None:
+        """Store a verdict with its status; raise ValueError if it is incompatible."""
+        self.verdict, self.verdict_error = read_verdict(document), ""
+        self.view, self.status_ns, self.is_online = self.verdict.view, now, True
+
+    def update_safeguards(self, document: Mapping[str, Any] | None, _now: int) -> None:
+        """Store a safeguards response; raise ValueError if it is incompatible."""
+        self.safeguards = None if document is None else SafeguardReport.from_json(document)
+
+    def listed_jobs(self) -> Mapping[str, JobStatusPresenter]:
+        """Return the jobs by "name/election", those with problems first."""
+        if self.job_status is None or self.verdict is None:
+            return {}
+        inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations
+        if inputs != self._job_list_inputs:
+            jobs = with_labels(summarize_jobs(*inputs), self._labels)
+            self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}
+            self._short_names = {job.status.job: job.short_name for job in jobs if job.short_name}
+            self._job_list_inputs = inputs
+        return self._job_list
+
+    def displayed_verdict(self) -> Verdict | None:
+        """Return the verdict, which names the jobs as their list does."""
+        self.listed_jobs()
+        return self.verdict and replace(self.verdict, short_names=self._short_names)
+
+    def add_event(self, event: StreamEvent) -> None:
+        """Add an event from the agent to the dashboard's event log, which is ordered newest first."""
+        self.events.appendleft(event)
+
+    def all_events(self) -> list[StreamEvent]:
+        """Return the event log merged with the jobs' failures and recoveries, newest first."""
+        # A merge keeps the log's own order, even if the clock was set back between two events.
+        merged = merge(
+            self.events, self._job_events, key=lambda event: str(event.get("at", "")), reverse=True
+        )
+        return list(islice(merged, MAX_EVENTS))
+
+    def status_at(self, now: int) -> ClusterStatusView | None:
+        """Return the cached agent status, with its countdowns adjusted for the time since it arrived."""
+        if self.view is None:
+            return None
+        ms = min(_elapsed_ms(self.status_ns, now), int(MAX_COUNTDOWN_LEASES * self.view.lease_ms))
+        return replace(
+            self.view, elections=tuple(_advance_election(each, ms) for each in self.view.elections)
+        )
+
+    def history_at(self, now: int) -> LeadershipHistoryView:
+        """Return the cached leader history, with durations adjusted for the time since it arrived."""
+        elapsed_ms = _elapsed_ms(self.history_ns, now)
+        leaderships = (
+            entry if entry.ended else replace(entry, lasted_ms=entry.lasted_ms + elapsed_ms)
+            for entry in self.history.leaderships
+        )
+        incidents = (replace(entry, ms_ago=entry.ms_ago + elapsed_ms) for entry in self.history.incidents)
+        return LeadershipHistoryView(tuple(leaderships), tuple(incidents))
+
+
+def _elapsed_ms(since: int, now: int) -> int:
+    return max(0, (now - since) // MILLISECOND_NS)
+
+
+def _advance_election(election: ElectionView, ms: int) -> ElectionView:
+    takeover = election.takeover_in_ms
+    return replace(
+        election,
+        since_ms=election.since_ms + ms,
+        remaining_ms=max(0, election.remaining_ms - ms),
+        takeover_in_ms=None if takeover is None else max(0, takeover - ms),
+        votes=tuple(replace(vote, standing_ms=vote.standing_ms + ms) for vote in election.votes),
+    )

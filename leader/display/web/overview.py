@@ -1,0 +1,219 @@
+"""The web page's overview: one page of the job list, the safeguards and the cluster."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import lru_cache
+
+from leader.base.sanitize import printable
+from leader.display.formatting import NOTE_STYLE, cell
+from leader.display.history import incident_table, leadership_table
+from leader.display.job_list import (
+    RUN_MARKS_LEGEND,
+    JobGroup,
+    JobStatusPresenter,
+    run_mark,
+    summarize_jobs,
+)
+from leader.display.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
+from leader.display.safeguards import safeguard_table
+from leader.display.services import service_lines
+from leader.display.status import (
+    election_table,
+    headline,
+    instance_table,
+    node_table,
+    quorum_line,
+    summary_lines,
+)
+from leader.display.table import StyledText
+from leader.display.verdict import with_short_names
+from leader.display.web.day_chart import day_chart
+from leader.display.web.markup import (
+    Html,
+    badge,
+    element,
+    join,
+    legend,
+    start_tag,
+    styled,
+    table,
+    table_section,
+)
+from leader.display.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
+from leader.problems.kinds import ProblemKind
+from leader.problems.safeguards import SafeguardReport, SafeguardState
+
+JOBS_PER_PAGE = 100
+"""Limits how long rendering blocks the agent's event loop, and how much each refresh transfers."""
+MIN_JOBS_FOR_SEARCH = 10
+MAX_HISTORY_ROWS = 20
+"""The limit on leaderships and on incidents, equal to the default of `leader history`."""
+JOB_TITLES = ("Job", "Recent runs", "Result", "Last run", "Took", "Next run", "Schedule", "Line")
+GROUP_LABELS = {
+    JobGroup.FAILING: StyledText("failing", "bold red"),
+    JobGroup.SLOW: StyledText("slow", "bold yellow"),
+    JobGroup.RUNNING: StyledText("running", "green"),
+    JobGroup.WAITING: StyledText("waiting", "yellow"),
+    JobGroup.RECOVERED: StyledText("recovered", "yellow"),
+    JobGroup.DISABLED: StyledText("disabled", NOTE_STYLE),
+    JobGroup.OK: StyledText("ok", "green"),
+    JobGroup.NO_RESULT: StyledText("without a result", "dim"),
+    JobGroup.REMOVED: StyledText("removed", "dim"),
+}
+OUTAGE_LABELS = GROUP_LABELS | {
+    JobGroup.RUNNING: StyledText("last seen running"),
+    JobGroup.OK: StyledText("last seen ok", "dim"),
+}
+"""Without a majority or a leader, no count is green: a job may not start, and its status may be old."""
+
+
+def search_form(data: WebPageData, query: WebPageQuery) -> Html:
+    """Return the form that searches the job list, or nothing if the list is short or not shown."""
+    if query.job or (len(data.jobs.jobs) < MIN_JOBS_FOR_SEARCH and not query.search):
+        return Html()
+    label, value = "Job name or crontab file", printable(query.search)
+    fields = [
+        start_tag("input", type="search", name="search", value=value, placeholder=label, aria_label=label)
+    ]
+    if query.every != DEFAULT_REFRESH_S:
+        fields.append(start_tag("input", type="hidden", name="every", value=query.every))
+    return element("form", *fields, element("button", "Search"), role="search")
+
+
+def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    """Render the services, the jobs, the last 24 hours, the safeguards and the cluster."""
+    view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
+    if data.services:
+        yield element("h2", "Services")
+        yield from (
+            styled("p", line) for line in service_lines(data.services, with_election=len(view.elections) > 1)
+        )
+    yield from _job_section(data, query) if data.jobs.jobs else day_chart(data, (), query)
+    # The verdict explains a lost majority, so these sections do not repeat it.
+    lacks_majority = any(problem.kind == ProblemKind.NO_MAJORITY for problem in data.verdict.problems)
+    if data.safeguards:
+        yield from _safeguard_section(data.safeguards, explain_unknown=not lacks_majority)
+    yield element("h2", "Cluster")
+    for line in (headline(view), *summary_lines(view)):
+        if isinstance(line, StyledText) and not (lacks_majority and line == quorum_line(view)):
+            yield styled("p", line)
+    yield table_section("Elections", election_table(view))
+    yield table_section("Redis servers", instance_table(view))
+    yield table_section("Nodes", node_table(view))
+    yield table_section("Leaderships", leadership_table(history.leaderships))
+    yield table_section("Incidents", incident_table(history.incidents))
+
+
+def _safeguard_section(report: SafeguardReport, *, explain_unknown: bool) -> Iterator[Html]:
+    """Render a table of the safeguards whose state needs a reason, and name the others."""
+    named = (SafeguardState.ON,) if explain_unknown else (SafeguardState.UNKNOWN, SafeguardState.ON)
+    others = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in named)
+    table_data = safeguard_table(replace(report, safeguards=others))
+    yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
+    for state in named:
+        if titles := [safeguard.title for safeguard in report.with_state(state)]:
+            label = element("span", state, class_="green" if state is SafeguardState.ON else "dim")
+            yield element("p", label, f": {', '.join(titles)}")
+
+
+def _job_section(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    jobs = summarize_jobs(data.jobs, data.verdict.problems, data.scanned_leaders, data.annotations)
+    yield element("h2", "Jobs")
+    yield _group_counts(jobs)
+    has_several_elections = len({job.status.election for job in jobs}) > 1
+    if query.search:
+        text = query.search.lower()
+        jobs = [job for job in jobs if text in job.status.job.lower() or text in job.location.lower()]
+        show_all = element("a", "Show all", href=WebPageQuery(every=query.every).url)
+        yield element("p", f"Jobs that match “{printable(query.search)}”: {len(jobs)}. ", show_all)
+    if not jobs:
+        return
+    # The list may have shrunk since the page was opened.
+    query = replace(query, page=min(query.page, 1 + (len(jobs) - 1) // JOBS_PER_PAGE))
+    start = (query.page - 1) * JOBS_PER_PAGE
+    shown = jobs[start : start + JOBS_PER_PAGE]
+    rows = [_job_row(job, query, with_election=has_several_elections) for job in shown]
+    pagination = _pagination(query, start, len(jobs))
+    yield from (pagination, table("jobs", JOB_TITLES, rows), pagination)
+    if any(job.status.recent for job in shown):
+        yield legend([*RUN_MARKS_LEGEND.split("  "), "(newest last)"])
+    if any(job.is_untracked for job in shown):
+        yield element("p", UNTRACKED_NOTE, class_="dim")
+    yield from day_chart(data, shown, query)
+
+
+def _group_counts(jobs: Sequence[JobStatusPresenter]) -> Html:
+    ordered = sorted(jobs, key=JobStatusPresenter.group)
+    counts = Counter(map(_group_label, ordered))
+    badges = (badge(StyledText(f"{count} {label.text}", label.style)) for label, count in counts.items())
+    return element("div", *badges, class_="inline-list badges")
+
+
+def _group_label(job: JobStatusPresenter) -> StyledText:
+    if job.is_untracked and job.group() is JobGroup.RECOVERED:  # nothing shows that it has succeeded since
+        return StyledText("may have missed a run", "yellow")
+    return (OUTAGE_LABELS if job.is_in_outage else GROUP_LABELS)[job.group()]
+
+
+def _pagination(query: WebPageQuery, start: int, total: int) -> Html:
+    """Return the links to the adjacent pages of the job list, or nothing if it has only one page."""
+    if total <= JOBS_PER_PAGE:
+        return Html()
+    end = min(total, start + JOBS_PER_PAGE)
+    return element(
+        "nav",
+        element("span", f"{start + 1} to {end} of {total}"),
+        element("a", "Previous", href=replace(query, page=query.page - 1).url) if start else "",
+        element("a", "Next", href=replace(query, page=query.page + 1).url) if end < total else "",
+    )
+
+
+def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: bool) -> list[StyledText | Html]:
+    status = job.status
+    notes = (
+        StyledText(f"election {status.election}" if with_election else "", "dim election"),
+        StyledText(
+            with_short_names(unlisted_problem(job), {status.job: job.displayed_name}), job.problem_colour
+        ),
+        StyledText(job.describe_disable(), NOTE_STYLE),
+        StyledText(DIFFERENCE_NOTE if job.difference else "", NOTE_STYLE),
+    )
+    link = element(
+        "a",
+        printable(job.displayed_name),
+        href=query.job_url(status.job),
+        class_="bold" if job.problem else "",
+    )
+    marks = element("span", *map(_run_mark, reversed(job.recent_states)), class_="marks")
+    group = _group_label(job)
+    dot = element("span", class_=f"dot {group.style or 'dim'}", title=group.text)
+    return [
+        join([dot, link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
+        marks if status.recent else cell(""),
+        job.result(),
+        _unwrapped(job.describe_run()),
+        job.duration(job.displayed_run),
+        job.next_run(),
+        _unwrapped(job.schedule),
+        _location(printable(job.location)),
+    ]
+
+
+def _unwrapped(text: str) -> StyledText | Html:
+    """Return a cell that does not wrap to make room for the crontab's path."""
+    return element("span", printable(text), class_="unwrapped") if text else cell("")
+
+
+def _location(location: str) -> StyledText | Html:
+    """Return a cell for FILE:LINE, in which the browser shortens only the file's name."""
+    if not location:
+        return cell("")
+    file, colon, number = location.rpartition(":")
+    return element("span", element("span", file), colon + number, class_="location", title=location)
+
+
+@lru_cache(maxsize=32)  # bounded, because other nodes supply the states
+def _run_mark(state: str) -> Html:
+    mark, style, *_ = run_mark(state)
+    return element("span", mark, class_=style, title=printable(state))

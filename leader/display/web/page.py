@@ -1,0 +1,111 @@
+"""The web page's document: the verdict and who leads, followed by the overview or by one job."""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from leader.display.formatting import NOTE_STYLE, cell
+from leader.display.job_list import short_names
+from leader.display.jobs import cluster_warnings
+from leader.display.local_time import local_time
+from leader.display.verdict import (
+    SEVERITY_COLOURS,
+    verdict_messages,
+)
+from leader.display.web.assets import ASSETS_VERSION, SCRIPT, STYLE
+from leader.display.web.cluster_tiles import cluster_tiles
+from leader.display.web.job_page import job_page
+from leader.display.web.markup import Html, element, join, start_tag, styled, unbroken_words
+from leader.display.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
+from leader.display.web.overview import overview, search_form
+from leader.problems.model import MAX_LISTED_NAMES, Problem
+
+
+def write_page(data: WebPageData, query: WebPageQuery) -> str:
+    """Render the complete HTML page."""
+    verdict = data.verdict
+    title = f"{verdict.severity.name} - leader: {data.view.cluster}" + (
+        f", job {query.job}" if query.job else ""
+    )
+    warnings = cluster_warnings(data.jobs, verdict.problems if query.job else ())
+    header = element(
+        "header",
+        styled("h1", cell(verdict.headline)),
+        cluster_tiles(data.view, data.history),
+        # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
+        *(() if query.job else _verdict_paragraphs(data, query)),
+        *(styled("p", warning) for warning in warnings),
+        styled("p", cell(verdict.reminders, NOTE_STYLE)) if verdict.reminders else "",
+        _refresh_line(data, query),
+        id="summary",
+        class_=SEVERITY_COLOURS[verdict.severity],
+    )
+    body = element(
+        "body",
+        element("p", id="stale", role="status"),
+        header,
+        search_form(data, query),
+        element("main", *(job_page if query.job else overview)(data, query), id="details"),
+        element("script", Html(SCRIPT)) if query.every else "",
+        data_every=query.every,
+        data_assets=ASSETS_VERSION,
+    )
+    return join(
+        [Html("<!doctype html>"), element("html", element("head", *_head(title, query)), body, lang="en")]
+    )
+
+
+def _verdict_paragraphs(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    """Describe the problems. Only the worst problem is bold and has its command."""
+    names = short_names(data.jobs.jobs) if data.problems.problems else {}
+    messages = verdict_messages(replace(data.verdict, short_names=names))
+    for message in messages:
+        if message.problem is None:
+            yield element("p", message.text, class_="remedy dim")
+            continue
+        is_worst = message is messages[0]
+        style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
+        text = _with_links(message.problem, message.terminal_text(data.view), data, query, names)
+        yield element("p", text, class_=style)
+        yield from (element("p", detail, class_="remedy") for detail in message.details)
+        if is_worst and message.command:
+            yield element("p", "run ", element("code", message.command), class_="remedy")
+
+
+def _with_links(
+    problem: Problem, text: str, data: WebPageData, query: WebPageQuery, names_shown: Mapping[str, str]
+) -> str:
+    """Link a problem to its jobs: where its sentence names them, or else after it."""
+    at_line = (
+        job.job
+        for job in data.jobs.jobs
+        for line in job.lines
+        if f"{line.file}:{line.number}" == problem.location
+    )
+    names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
+    shown = {names_shown.get(name, name): name for name in names[:MAX_LISTED_NAMES]}
+    links = {text: element("a", cell(text).text, href=query.job_url(name)) for text, name in shown.items()}
+    any_name = "|".join(map(re.escape, links))
+    words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w-])", text)]
+    return join([*words, *(part for link in links.values() for part in (" → ", link))])
+
+
+def _head(title: str, query: WebPageQuery) -> Iterator[Html]:
+    yield start_tag("meta", charset="utf-8")
+    yield start_tag("meta", name="viewport", content="width=device-width")
+    yield styled("title", cell(title))
+    yield element("style", Html(STYLE))
+    if query.every:
+        yield element("noscript", start_tag("meta", http_equiv="refresh", content=query.every))
+
+
+def _refresh_line(data: WebPageData, query: WebPageQuery) -> Html:
+    """Return the time of the data, with a link that turns refreshing off or on."""
+    origin = cell(f"as of {local_time(data.problems.now_ms)} on {data.view.node}").text
+    label, every = ("stop refreshing", 0) if query.every else ("refresh automatically", DEFAULT_REFRESH_S)
+    return element(
+        "p",
+        unbroken_words(f"{origin}; "),
+        element("a", label, href=replace(query, every=every).url),
+        class_="dim",
+    )

@@ -1,0 +1,80 @@
+"""The cluster's memory of which jobs have left all crontabs.
+
+Only complete scans of all nodes show that a job is gone. Without this memory, a removed job would return,
+with its last failure, whenever one node starts, rescans or has an unreadable file.
+"""
+
+from leader.base.capacity import MAX_JOBS
+from leader.base.steps import Steps
+from leader.guards.line_name import looks_generated
+from leader.jobs.history.records import record_key
+from leader.model.cluster_state import ClusterState
+from leader.model.runs import JobKey
+from leader.records.model import ReplicatedTableSchema
+from leader.records.table import ReplicatedRecordTable
+
+NAMED = "named"
+"""The value of a removed job whose name was chosen, although it looks generated, as `db-statistics` does."""
+REMOVAL_SCHEMA: ReplicatedTableSchema[bool | str] = ReplicatedTableSchema(
+    "removed-jobs",
+    MAX_JOBS,
+    100,
+    lambda value: value,
+    lambda value: NAMED if value == NAMED else bool(value),
+    is_pinned=bool,
+)
+"""The value is False after the job's line has returned."""
+
+
+class RemovedJobs:
+    """The set of jobs that were in no crontab when all crontabs were last known."""
+
+    def __init__(self, table: ReplicatedRecordTable[bool | str]) -> None:
+        self._table = table
+        self._named: set[JobKey] = set()
+        """The jobs whose removal will be recorded as `NAMED`."""
+        self._in_broken_files: set[JobKey] = set()
+        """The jobs whose lines are ignored or unguarded. An older agent records them as removed."""
+
+    def __contains__(self, key: object) -> bool:
+        """Return whether the job with this key is remembered as removed."""
+        if not isinstance(key, tuple) or key in self._in_broken_files:
+            return False
+        return bool(self._table.get(record_key(key)))
+
+    def recorded_keys(self) -> list[JobKey]:
+        """Return the jobs that are or were removed."""
+        return [(job, election) for job, _, election in (name.partition(":") for name in self._table)]
+
+    def named_removal_ms(self, key: JobKey) -> int | None:
+        """Return when a job was removed, unless its name is generated. Those change with every edit."""
+        name = record_key(key)
+        if key not in self or (looks_generated(key[0]) and self._table[name] != NAMED):
+            return None
+        return self._table.records[name].version
+
+    def update(self, state: ClusterState) -> Steps[None]:
+        """Remember the jobs that have left all crontabs, and forget those that are scheduled again."""
+        inventories = {
+            id(n.inventory): n.inventory for n in state.inventories.values() if n.inventory
+        }.values()
+        self._in_broken_files = {
+            line.job_key for each in inventories for line in (*each.ignored_lines, *each.unguarded_lines)
+        }
+        # A node that is cut off, or has just started, may know only its own crontabs.
+        if not state.is_synced or state.view.tolerates < 0:
+            return
+        own = state.inventories.get(state.view.node)
+        for history in state.jobs.values():
+            if line := state.lines.get(history.key):
+                if line.command_digest is not None and looks_generated(line.job):  # only a named line has one
+                    self._named.add(history.key)
+                # Another node's lines may predate the removal, which needs all crontabs to be recorded again.
+                is_own_line = own is not None and bool(own.job_lines(*history.key))
+                if history.key in self and (is_own_line or state.are_inventories_known):
+                    self._table.put(record_key(history.key), value=False)
+            elif state.are_inventories_known and history.was_in_crontab:
+                name = record_key(history.key)
+                self._table.put(name, NAMED if history.key in self._named else self._table.get(name) or True)
+                self._named.discard(history.key)
+            yield

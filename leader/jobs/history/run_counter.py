@@ -1,0 +1,52 @@
+"""The counts of run outcomes, for the metrics."""
+
+from collections import Counter, OrderedDict
+from collections.abc import Iterable
+
+from leader.base import clock
+from leader.base.capacity import MAX_JOBS
+from leader.base.durations import MILLISECOND_NS
+from leader.election.rules.events import Instant
+from leader.jobs.claims.run_cache import MAX_CACHED_RUNS
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
+
+COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
+MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)
+"""As many runs as a full cache holds: the starts and the missed runs of every job."""
+
+
+class RunOutcomeCounter:
+    """Counts the outcomes of the runs on all nodes, each once."""
+
+    def __init__(self) -> None:
+        self._started_at = clock.now_ns()
+        self._counted_ranks = OrderedDict[str, int]()
+        """The highest state rank of each run, least recently seen first.
+
+        It is separate from the cache, because a server may return runs that the cache has evicted.
+        """
+        self.counts: dict[str, Counter[RunState]] = {}
+        """Outcomes since startup, by job. The oldest jobs are evicted if there are too many."""
+
+    def count(self, runs: Iterable[RunRecord], now: Instant) -> None:
+        """Count each new outcome once, skipping runs from before this agent started."""
+        for run in runs:
+            if run.job not in self.counts:
+                self.counts[run.job] = Counter(dict.fromkeys(COUNTED_STATES, 0))
+            if len(self.counts) > MAX_JOBS:
+                del self.counts[next(iter(self.counts))]
+            counted_rank = self._counted_ranks.get(run.nonce)
+            self._remember_rank(run.nonce, max(counted_rank or 0, run.state.rank))
+            is_new = counted_rank is None or counted_rank < run.state.rank
+            is_recent = counted_rank is not None or now - run.age_ms * MILLISECOND_NS >= self._started_at
+            # Like a skipped run, a cancelled wait has no outcome.
+            is_cancelled = run.state is RunState.STOPPED and run.code == CANCELLED_WAIT_CODE
+            if run.state in COUNTED_STATES and is_new and is_recent and not is_cancelled:
+                self.counts[run.job][run.state] += 1
+
+    def _remember_rank(self, nonce: str, rank: int) -> None:
+        self._counted_ranks[nonce] = rank
+        self._counted_ranks.move_to_end(nonce)
+        if len(self._counted_ranks) > MAX_COUNTED_RUNS:
+            self._counted_ranks.popitem(last=False)

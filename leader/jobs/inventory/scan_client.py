@@ -1,0 +1,98 @@
+"""Run the crontab scanner in another process, so that no crontab can stall or enlarge the agent.
+
+The packaged agent cannot read users' crontabs, so it asks `leader-scan.socket`, which starts a sandboxed
+scanner for each connection. Without that unit, a child process scans the files that the agent may read.
+"""
+
+import asyncio
+import contextlib
+import json
+import os
+import socket
+from dataclasses import asdict, field
+from pathlib import Path
+
+from leader.base.immutable import immutable
+from leader.base.logs import log
+from leader.guards.start import python_command
+from leader.jobs.crontab.container.scheduler_file import has_scheduler_file
+from leader.jobs.inventory.crontab_versions import CrontabVersions
+from leader.jobs.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
+from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
+
+SCAN_SOCKET = "/run/leader-scan.sock"
+CHUNK_BYTES = 65_536
+MAX_REPLY_BYTES = 3 * MAX_INVENTORY_BYTES
+"""The reply has the inventory and the versions of the files."""
+
+
+@immutable
+class CrontabScanResult:
+    """The crontab lines that a scan found, their encoded form, and when the crontabs last changed."""
+
+    inventory: CrontabInventory
+    text: str
+    changed_ms: int = 0
+    versions: CrontabVersions = field(default_factory=CrontabVersions)
+
+
+async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
+    """Scan the crontabs below `root`.
+
+    Raises:
+        OSError: the scanner could not start, failed or timed out.
+    """
+    # The packaged scanner has another user, so it would ignore the crontab of `leader cron`.
+    if root == Path("/") and os.geteuid() != 0 and not has_scheduler_file(request.socket):
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.setblocking(False)
+            try:
+                if connection.connect_ex(SCAN_SOCKET) == 0:
+                    return await _exchange(connection, request)
+            except OSError:
+                log.warning("leader-scan@.service failed: the agent scans only the crontabs that it can read")
+    connection, child_end = socket.socketpair()
+    with connection:
+        connection.setblocking(False)
+        with child_end:
+            process = await _start_scanner(root, child_end)
+        try:
+            return await _exchange(connection, request)
+        except (TimeoutError, asyncio.CancelledError):
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            raise
+        finally:
+            connection.close()
+            with contextlib.suppress(TimeoutError):  # a process stuck in the kernel must not delay a stop
+                async with asyncio.timeout(1):  # `wait_for` can lose a cancellation on Python 3.11
+                    await process.wait()
+
+
+async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subprocess.Process:
+    try:
+        return await asyncio.create_subprocess_exec(
+            *python_command(),
+            *("-Xutf8", "-m", "leader.cli.scan", root),
+            stdin=connection.fileno(),
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command
+            env={name: value for name, value in os.environ.items() if not name.startswith("LEADER_")},
+            process_group=0,
+        )
+    except RuntimeError as error:  # no thread could be started to wait for the child
+        raise OSError(str(error)) from error
+
+
+async def _exchange(connection: socket.socket, request: CrontabScanSettings) -> CrontabScanResult:
+    loop, reply = asyncio.get_running_loop(), b""
+    async with asyncio.timeout(SCAN_TIMEOUT_S):
+        await loop.sock_sendall(connection, json.dumps(asdict(request)).encode() + b"\n")
+        while len(reply) <= MAX_REPLY_BYTES and (chunk := await loop.sock_recv(connection, CHUNK_BYTES)):
+            reply += chunk
+    changed_ms, text, versions_text, *_ = *reply.decode("ascii", errors="replace").split("\n", 3), "", ""
+    inventory = decode_inventory(text)
+    versions = decode_versions(versions_text) if request.lists_versions else CrontabVersions()
+    if inventory is None or versions is None or not changed_ms.isdecimal():
+        raise OSError("the scanner returned no valid inventory")
+    return CrontabScanResult(inventory, text, int(changed_ms), versions)

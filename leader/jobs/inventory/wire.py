@@ -1,0 +1,216 @@
+"""The JSON encoding of inventories, between the scanner and the agent and on the Redis servers.
+
+Time zones, schedules and file names are listed once, and lines refer to them by position. Readers ignore
+unknown keys and extra items at the end of a row, so later versions can add both. The text is untrusted.
+"""
+
+import hashlib
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import astuple
+from itertools import chain
+from typing import Any, TypeVar
+
+from leader.base.capacity import MAX_LINES
+from leader.base.clock import MAX_WALL_MS
+from leader.base.durations import DAY_MS
+from leader.base.sanitize import printable
+from leader.base.validators import require_int, require_name, require_timestamp_ms
+from leader.jobs.inventory.crontab_versions import CrontabVersion, CrontabVersions
+from leader.model.inventory import (
+    MAX_COMMAND_DIGEST,
+    MAX_ISSUES,
+    CronGuardCommand,
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+)
+from leader.model.schedule import Schedule, TimeZone
+
+MAX_INVENTORY_BYTES = 1_000_000
+MAX_TEXT_CHARS = 300
+MAX_OFFSET_CHANGES = 32
+DIGEST_CHARS = 24
+SCHEDULE_BITS = (60, 24, 32, 13, 7)
+
+_Item = TypeVar("_Item")
+
+
+def digest_of(text: str) -> str:
+    """Return the digest that identifies a text."""
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:DIGEST_CHARS]
+
+
+def encode_inventory(inventory: CrontabInventory) -> str:
+    """Serialize a crontab inventory as ASCII. Equal inventories give equal text."""
+    optional_lines = {
+        "refused_lines": inventory.refused_lines,
+        "ignored_lines": inventory.ignored_lines,
+        "unguarded_lines": inventory.unguarded_lines,
+    }
+    all_lines = (*inventory.lines, *chain(*optional_lines.values()))
+    zones = _positions([inventory.zone, *(line.zone for line in all_lines)])
+    schedules = _positions(line.schedule for line in all_lines)
+    files = _positions(line.file for line in all_lines)
+
+    def row(line: GuardedCrontabLine) -> tuple[object, ...]:
+        return (
+            *(line.job, line.election, line.guard, schedules[line.schedule], zones[line.zone]),
+            *(line.user, files[line.file], line.number, line.may_claim, line.is_predictable),
+            *_optional_items(line),
+        )
+
+    document = {
+        "zones": [astuple(zone) for zone in zones],
+        "schedules": [astuple(schedule) for schedule in schedules],
+        "files": list(files),
+        "lines": list(map(row, inventory.lines)),
+        "scan_errors": [astuple(issue) for issue in inventory.scan_errors],
+        "findings": [astuple(issue) for issue in inventory.findings],
+        "skips_running_lines": inventory.skips_running_lines,
+    }
+    # Empty lists are omitted, so that older agents compute the same digest.
+    document |= {key: list(map(row, lines)) for key, lines in optional_lines.items() if lines}
+    if inventory.ignored_files:
+        document["ignored_files"] = [astuple(issue) for issue in inventory.ignored_files]
+    if inventory.command_digests:
+        document["command_digests"] = [line.command_digest for line in inventory.lines]
+    return json.dumps(document, separators=(",", ":"))
+
+
+def decode_inventory(text: str) -> CrontabInventory | None:
+    """Parse a crontab inventory, or return None if it is malformed or too large."""
+    if len(text) > MAX_INVENTORY_BYTES:
+        return None
+    try:
+        document = json.loads(text)
+        zones = [_zone(row) for row in _list(document["zones"], MAX_LINES + 1)]
+        schedules = [_schedule(row) for row in _list(document["schedules"], MAX_LINES)]
+        files = [_text(name) for name in _list(document["files"], MAX_LINES)]
+
+        def optional_lines(key: str, max_length: int) -> tuple[GuardedCrontabLine, ...]:
+            return tuple(
+                _line(row, schedules, zones, files) for row in _list(document.get(key, []), max_length)
+            )
+
+        rows = _list(document["lines"], MAX_LINES)
+        digests = _list(document.get("command_digests", [None] * len(rows)), MAX_LINES)
+        return CrontabInventory(
+            tuple(
+                _line(row, schedules, zones, files, digest) for row, digest in zip(rows, digests, strict=True)
+            ),
+            zones[0],
+            _issues(document["scan_errors"]),
+            _issues(document["findings"]),
+            bool(document["skips_running_lines"]),
+            optional_lines("refused_lines", MAX_ISSUES),
+            _issues(document.get("ignored_files", [])),
+            optional_lines("ignored_lines", MAX_LINES),
+            optional_lines("unguarded_lines", MAX_LINES),
+        )
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return None
+
+
+def encode_versions(versions: CrontabVersions) -> str:
+    """Serialize the versions of the crontabs. They go from the scanner to the agent, and no further."""
+    files = {name: astuple(version) for name, version in versions.files.items()}
+    return json.dumps({"files": files, "pid_file_ms": versions.pid_file_ms}, separators=(",", ":"))
+
+
+def decode_versions(text: str) -> CrontabVersions | None:
+    """Parse the versions of the crontabs, or return None if they are malformed."""
+    try:
+        document = json.loads(text)
+        files = {_text(name): decode_version(row) for name, row in document["files"].items()}
+        return CrontabVersions(files, int(document["pid_file_ms"]))
+    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+        return None
+
+
+def decode_version(row: Sequence[Any]) -> CrontabVersion:
+    """Parse the version of one file.
+
+    Raises:
+        ValueError, TypeError, OverflowError: the row is malformed.
+    """
+    identity, changed_ms, mtime_ns, trigger_ms, is_triggered, is_reread_hourly, is_reinstalled, *_ = row
+    return CrontabVersion(
+        str(identity),
+        int(changed_ms),
+        None if mtime_ns is None else int(mtime_ns),
+        int(trigger_ms),
+        bool(is_triggered),
+        bool(is_reread_hourly),
+        bool(is_reinstalled),
+    )
+
+
+def _positions(items: Iterable[_Item]) -> dict[_Item, int]:
+    return {item: position for position, item in enumerate(dict.fromkeys(items))}
+
+
+def _optional_items(line: GuardedCrontabLine) -> tuple[int, ...]:
+    """Return the end of a line's row. Defaults are omitted, so that older agents compute the same digest."""
+    return (line.catch_up_ms, line.can_start_late, line.has_launcher) if line.catch_up_ms else ()
+
+
+def _line(
+    row: Sequence[Any],
+    schedules: Sequence[Schedule],
+    zones: Sequence[TimeZone],
+    files: Sequence[str],
+    command_digest: object = None,
+) -> GuardedCrontabLine:
+    job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *optional = row
+    catch_up_ms, can_start_late, has_launcher, *_ = *optional, 0, False, False
+    return GuardedCrontabLine(
+        require_name(job),
+        require_name(election),
+        CronGuardCommand(guard),
+        schedules[require_int(schedule)],
+        zones[require_int(zone)],
+        _text(user),
+        files[require_int(file)],
+        require_int(number, maximum=MAX_WALL_MS),
+        bool(may_claim),
+        bool(is_predictable),
+        require_int(catch_up_ms, maximum=MAX_WALL_MS),
+        bool(can_start_late),
+        bool(has_launcher),
+        None if command_digest is None else require_int(command_digest, maximum=MAX_COMMAND_DIGEST),
+    )
+
+
+def _schedule(row: Sequence[Any]) -> Schedule:
+    minutes, hours, days, months, weekdays = (
+        require_int(mask, maximum=2**bits - 1) for mask, bits in zip(row[1:6], SCHEDULE_BITS, strict=True)
+    )
+    return Schedule(_text(row[0]), minutes, hours, days, months, weekdays, bool(row[6]), bool(row[7]))
+
+
+def _zone(row: Sequence[Any]) -> TimeZone:
+    changes = [
+        (require_timestamp_ms(at), require_int(offset, -DAY_MS, DAY_MS))
+        for at, offset in _list(row[2], MAX_OFFSET_CHANGES)
+    ]
+    return TimeZone(_text(row[0]), require_int(row[1], -DAY_MS, DAY_MS), tuple(sorted(changes)))
+
+
+def _issues(rows: object) -> tuple[CrontabIssue, ...]:
+    return tuple(
+        CrontabIssue(require_name(code), _text(file), require_int(number, maximum=MAX_WALL_MS))
+        for code, file, number, *_ in _list(rows, MAX_ISSUES)
+    )
+
+
+def _list(value: object, max_length: int) -> list[Any]:
+    if not isinstance(value, list) or len(value) > max_length:
+        raise ValueError("not a list, or too long")
+    return value
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError("not a string")
+    return printable(value, MAX_TEXT_CHARS)

@@ -1,0 +1,400 @@
+"""Comparison of the schedules with the job histories, to find runs that no node called.
+
+While a crontab is rolled out, a run can be due on a follower but not on the leader. It is not missed if the
+leader ran its own version of the line, or if the line is gone by the end of the drift period.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import cache, partial
+from typing import NamedTuple, Protocol
+
+from leader.base.capacity import MAX_JOBS, MAX_LINES
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
+from leader.base.steps import Steps
+from leader.jobs.missed_runs.ignored_lines import with_ignored_lines
+from leader.jobs.missed_runs.line_history import (
+    ONCE_GUARDS,
+    REFRESH_INTERVAL_MS,
+    LineHistory,
+    RememberedLine,
+    common_lines,
+    update_line_history,
+)
+from leader.model.cluster_state import ClusterState
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.inventory import DRIFT_MINUTES, GuardedCrontabLine
+from leader.model.job_history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
+from leader.model.node_cron import NodeCronSnapshot
+from leader.model.node_ranking import choose_node
+from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
+from leader.model.schedule import YEAR_MS, Schedule, TimeZone
+from leader.records.model import ReplicatedTable
+
+CALL_TIMEOUT_MS = 2 * MINUTE_MS
+DRIFT_PERIOD_MS = DRIFT_MINUTES * MINUTE_MS
+SEARCH_SPANS_MS = (10 * MINUTE_MS, HOUR_MS, DAY_MS, JOB_EXPIRY_MS, YEAR_MS)
+"""After an outage, the search for a line's last runs widens in these steps, which bounds its cost."""
+
+
+class DueRun(NamedTuple):
+    """A job and a time at which cron should definitely have started it on some node."""
+
+    job: str
+    due_ms: int
+
+
+class MissedRunCheckpoint(NamedTuple):
+    """The progress of the search for missed job runs in one election.
+
+    Runs scheduled up to the Unix time `checked_ms` have been checked. The runs in `deferred` seem missed, but
+    the cause may be a crontab change that has not reached all nodes. They will be checked again.
+    """
+
+    checked_ms: int
+    deferred: tuple[DueRun, ...] = ()
+
+
+class MissHistory(Protocol):
+    """The part of the job history that the schedule check writes to."""
+
+    def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
+        """Record a scheduled run that no node attempted."""
+
+    def write_due(self) -> None:
+        """Write the buffered changes whose delay has passed."""
+
+
+class ScheduleChecker:
+    """Records the missed runs of the elections that are this node's to check."""
+
+    def __init__(
+        self,
+        checkpoints: ReplicatedTable[MissedRunCheckpoint],
+        line_histories: ReplicatedTable[LineHistory],
+        history: MissHistory,
+        on_missed: Callable[[JobKey, int], None],
+    ) -> None:
+        """`on_missed` gets the job and the due time of each missed run."""
+        self._checkpoints = checkpoints
+        self._line_histories = line_histories
+        self._history = history
+        self._on_missed = on_missed
+        self._checked_minute = 0
+
+    def check(self, state: ClusterState) -> Steps[None]:
+        """Check the schedules, at most once a minute. The other nodes' runs must have had time to arrive."""
+        if self._checked_minute == state.now_ms // MINUTE_MS:
+            return
+        # Without lines the check is repeated, or a first scan that ends now would start it a minute late.
+        if state.has_lines or any(node.stopped_lines for node in state.inventories.values()):
+            self._checked_minute = state.now_ms // MINUTE_MS
+        nodes = [node for node in state.alive if node not in state.nodes_unable_to_check] or list(state.alive)
+        for entry in state.view.elections:
+            if choose_node(state, nodes, entry.election) == state.view.node:
+                yield from self._check_election(state, entry.election)
+
+    def will_find_miss(self, state: ClusterState, election: str, until_ms: int) -> Steps[bool]:
+        """Return whether a check will record or defer a run up to `until_ms`, unless that run still arrives.
+
+        This writes nothing, so any node may ask at any time.
+        """
+        last = self._checkpoints.get(election)
+        if last is None or (last.checked_ms >= until_ms and not last.deferred):
+            return False
+        history = self._line_histories.get(election) or LineHistory({})
+        later = replace(state, now_ms=until_ms + CALL_TIMEOUT_MS)  # when a check first covers `until_ms`
+        later = yield from with_ignored_lines(later, election, history)
+        _, remembered = _check_line_history(later, election, history, last.checked_ms)
+        found, advanced = yield from check_schedule(later, election, last, remembered)
+        return any(run.due_ms <= until_ms for run in (*found, *advanced.deferred))
+
+    def _check_election(self, state: ClusterState, election: str) -> Steps[None]:
+        checkpoint = self._checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
+        lines = self._line_histories.get(election) or LineHistory({})
+        state = yield from with_ignored_lines(state, election, lines)
+        # An observer can outlast all candidates, as when they are replaced. It would record their lines as
+        # removed, and their successors would not look for the last runs. So it leaves both records alone.
+        has_lines = any(node.has_lines(election) for node in state.inventories.values())
+        if not (has_lines or state.candidates(election)):
+            return
+        lines, remembered_runs = _check_line_history(state, election, lines, checkpoint.checked_ms)
+        if state.has_lines:
+            missed, checkpoint = yield from check_schedule(state, election, checkpoint, remembered_runs)
+            for run in missed:
+                key = run.job, election
+                with state.isolate_job(key):
+                    self._history.record_missed(key, run.due_ms, state.view.node)
+                    self._on_missed(key, run.due_ms)
+                yield
+            # Records are saved and sent in order, so a crash before the checkpoint only repeats the check.
+            if missed:
+                self._history.write_due()
+            self._checkpoints.put(election, checkpoint)
+        # This comes last, because the new history no longer shows which runs were unchecked.
+        if lines.updated_ms:  # an election that never had a line needs no record
+            self._line_histories.put(election, lines)
+
+
+def _check_line_history(
+    state: ClusterState, election: str, history: LineHistory, checked_ms: int
+) -> tuple[LineHistory, list[DueRun]]:
+    """Return the new history, and the unchecked runs that only the history shows to be due.
+
+    The cluster has a line while all live candidates with reliable lines have it. During a rollout they
+    differ, and only each node's own dates count. Without a live candidate, the other nodes' lines count.
+    """
+    # An older agent advances the checkpoint but not the history, so lines may have come and gone unrecorded.
+    if history.lines and checked_ms > history.updated_ms + REFRESH_INTERVAL_MS:
+        history = LineHistory({}, state.now_ms)
+    nodes = state.candidates(election) or list(state.inventories.values())
+    nodes = [node for node in nodes if node.are_lines_reliable and node.has_lines(election)]
+    runs, installed_ms = list[DueRun](), {}
+    # An `is-leader` line never calls the agent, so all its runs would look missed.
+    for fingerprint, line in common_lines(nodes, election, ONCE_GUARDS).items():
+        installed_ms[fingerprint] = max(node.line_installed_ms(line) for node in nodes)
+        if remembered := history.lines.get(fingerprint):
+            runs += _unchecked_runs(nodes, line, remembered, checked_ms, state.now_ms)
+    return update_line_history(history, installed_ms, checked_ms, state.now_ms), runs
+
+
+def _unchecked_runs(
+    nodes: Sequence[NodeCronSnapshot],
+    line: GuardedCrontabLine,
+    remembered: RememberedLine,
+    checked_ms: int,
+    now_ms: int,
+) -> Iterator[DueRun]:
+    """Yield the runs that were surely due while the cluster had the line, if no node's dates cover them."""
+    until_ms = now_ms - CALL_TIMEOUT_MS
+    if remembered.until_ms is not None:
+        checked_ms, until_ms = remembered.checked_ms, min(until_ms, remembered.until_ms)
+    elif any(
+        node.line_installed_ms(line) <= max(remembered.since_ms, checked_ms - MINUTE_MS) for node in nodes
+    ):
+        return  # `check_schedule` finds these runs itself
+    start_ms = search_start_ms(line.schedule, line.zone, checked_ms, until_ms)
+    if start_ms is None:
+        return
+    # Nodes differ only in their clock steps here, so one of each kind is enough.
+    for node in {node.status.clock_stepped_ms: node for node in nodes}.values():
+        backdated = replace(node, installed_ms={line.key: remembered.since_ms})
+        yield from (DueRun(line.job, at) for at in backdated.surely_due_times(line, start_ms, until_ms))
+
+
+def check_schedule(
+    state: ClusterState,
+    election: str,
+    checkpoint: MissedRunCheckpoint,
+    remembered_runs: Sequence[DueRun] = (),
+) -> Steps[tuple[list[DueRun], MissedRunCheckpoint]]:
+    """Return the runs that were missed since a checkpoint, and the next checkpoint.
+
+    The obvious rule is to report each due time that the job's history lacks. But suppose that a deploy moves
+    a job from 02:00 to 02:05, and reaches the leader first. The run of 02:00 is then due on a follower, and
+    rightly starts nowhere. Trusting only the leader's crontab fails too: a line that never reaches the leader
+    would never run, and nobody would hear of it. At 02:02 the two cases look alike, so the check waits.
+
+    It examines the runs that were surely due on any candidate since the checkpoint, those that it has
+    deferred before, and `remembered_runs`. These were due according to the line history, although the nodes'
+    files are newer. The first row that fits decides:
+
+        no node has a line for that time any more               dropped: the line was moved or removed
+        it ran, or its absence proves nothing                   dropped: see `_is_accounted_for`
+        a node with another crontab ran its own version         dropped: see `_has_other_version_run`
+        a rollout may explain it, within `DRIFT_PERIOD_MS`      deferred to the next check
+        anything else                                           missed
+
+    So a finished rollout raises no alert, and one that is stuck raises it after the drift period.
+
+    The checkpoint stays `CALL_TIMEOUT_MS` behind the clock, because a newer run's call may still be waiting.
+    It carries the deferred runs, so they survive its advance and a change of the checking node. Repeating a
+    check is harmless, since a recorded miss accounts for its run. While nothing is due, the checkpoint
+    advances only hourly, so that an idle cluster writes little.
+    """
+    until_ms = state.now_ms - CALL_TIMEOUT_MS
+    nodes = [node for node in state.candidates(election) if node.has_lines(election)]
+    nodes = nodes or list(state.inventories.values())  # all nodes with the crontab may have died
+    if not any(node.are_lines_reliable for node in nodes):
+        return [], checkpoint  # advancing it during a rescan would skip runs for good
+    due = yield from _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
+    missed, deferred, deferred_jobs = [], list[DueRun](), set[str]()
+    runs = dict.fromkeys((*checkpoint.deferred, *remembered_runs, *due))
+    # A file that is newer than a run suggests a rollout, but every new machine has such a file. Deferring its
+    # runs could use up their `LEADER_CATCH_UP`. The cluster had a remembered run's line at the time, and all
+    # candidates have it now, so the run is judged like a due one. A deferred run stays deferred, because the
+    # leader that had other lines may have left since.
+    undisputed = due.keys() | (set(remembered_runs) - set(checkpoint.deferred))
+    since_ms = min((run.due_ms for run in runs), default=until_ms)
+    # Searching all histories for each run would block the event loop when thousands are missed together.
+    unlisted_calls = cache(partial(_unlisted_calls, state, election, since_ms))
+    for run in runs:
+        yield
+        with state.isolate_job((run.job, election)):
+            sources = due.get(run) or _find_sources(nodes, election, run)
+            if (
+                not sources
+                or _is_accounted_for(state, run, sources)
+                or _has_other_version_run(state, run, sources, unlisted_calls)
+            ):
+                continue
+            is_rollout = run not in undisputed or _leader_has_other_lines(state, run, sources)
+            if not is_rollout or state.now_ms - run.due_ms >= DRIFT_PERIOD_MS:
+                missed.append(run)
+            # A run that does not fit is not known to be missed. One run per job is enough for its alert.
+            elif len(deferred) < (MAX_LINES if run.job in deferred_jobs else MAX_JOBS):
+                deferred.append(run)
+                deferred_jobs.add(run.job)
+    is_idle = not due and abs(until_ms - checkpoint.checked_ms) < HOUR_MS
+    return missed, MissedRunCheckpoint(checkpoint.checked_ms if is_idle else until_ms, tuple(deferred))
+
+
+Sources = dict[str, GuardedCrontabLine]
+"""The line that makes a run due, by node."""
+
+
+def search_start_ms(schedule: Schedule, zone: TimeZone, after_ms: int, until_ms: int) -> int | None:
+    """Return the time from which to look for missed runs, or None if the schedule had no run due.
+
+    The search goes back only as many runs as a job's history can store.
+    """
+    times: list[int] = []
+    for span_ms in SEARCH_SPANS_MS:
+        times = list(schedule.due_times(zone, max(after_ms, until_ms - span_ms), until_ms))
+        if len(times) >= MAX_STORED_RUNS or until_ms - span_ms <= after_ms:
+            break
+    return times[-MAX_STORED_RUNS:][0] - 1 if times else None
+
+
+def _surely_due(
+    nodes: Sequence[NodeCronSnapshot], election: str, after_ms: int, until_ms: int
+) -> Steps[dict[DueRun, Sources]]:
+    search_start = cache(partial(search_start_ms, after_ms=after_ms, until_ms=until_ms))
+    due: dict[DueRun, Sources] = {}
+    due_lines: dict[int, list[tuple[GuardedCrontabLine, int]]] = {}
+    for node in nodes:
+        if id(node.inventory) not in due_lines:
+            lines = node.possibly_due_lines(election, after_ms, until_ms)
+            starts = ((line, search_start(line.schedule, line.zone)) for line in lines)
+            due_lines[id(node.inventory)] = [(line, start) for line, start in starts if start is not None]
+        for line, start_ms in due_lines[id(node.inventory)]:
+            for due_ms in node.surely_due_times(line, start_ms, until_ms):
+                due.setdefault(DueRun(line.job, due_ms), {})[node.node] = line
+            yield
+    return due
+
+
+def _find_sources(nodes: Sequence[NodeCronSnapshot], election: str, run: DueRun) -> Sources:
+    """Return, by node name, the crontab line whose job and schedule match `run`.
+
+    A line also counts if it was added after the run was due.
+    """
+    return {
+        node.node: line
+        for node in nodes
+        for line in node.job_lines(run.job, election)
+        if any(line.due_times(run.due_ms - 1, run.due_ms))
+    }
+
+
+def _is_call_for(call: JobHistoryEntry, line: GuardedCrontabLine, due_ms: int) -> bool:
+    """Return whether the history entry `call` counts as the run that a crontab line had due at `due_ms`.
+
+    An entry from shortly before `due_ms` also counts, because the minimum gap between two runs would have
+    kept the job from starting again.
+    """
+    if call.is_manual or not -max(call.gap_ms, DEFAULT_GAP_MS) < call.tick_ms - due_ms < CALL_TIMEOUT_MS:
+        return False
+    return not any(line.due_times(due_ms, call.tick_ms))
+
+
+def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> bool:
+    """Return whether there is a reason not to report a scheduled run as missed.
+
+    Any of these reasons is enough:
+
+    - The run is in the job's history.
+    - The job was disabled at the time.
+    - A node ran the job without its guard, which leaves no record.
+    - The history no longer reaches back that far.
+    - An earlier run was still active, so cron or an older agent may have skipped this one silently.
+    """
+    line = next(iter(sources.values()))
+    key = run.job, line.election
+    job, disable = state.jobs.get(key) or JobHistory(key), state.disable_of(key, run.due_ms)
+    if disable is not None and disable.since_ms <= run.due_ms:
+        return True
+    if any(_is_call_for(call, line, run.due_ms) for call in job.runs):
+        return True
+    if any(node.ran_unguarded(key, run.due_ms) for node in state.live_inventories):
+        return True
+    if not job.covers(run.due_ms, state.now_ms):
+        return True
+    return any(_may_skip_silently(state, call, run.due_ms, sources) for call in job.runs)
+
+
+def _may_skip_silently(state: ClusterState, call: JobHistoryEntry, due_ms: int, sources: Sources) -> bool:
+    """Return whether the run due at `due_ms` may have been skipped without leaving a record.
+
+    Some cron daemons and older agents do that while an earlier run (`call`) is still active.
+    """
+    if call.tick_ms > due_ms or (call.state != RunState.RUNNING and call.wall_end_ms < due_ms):
+        return False
+    inventory = state.inventories.get(call.node, NodeCronSnapshot(call.node)).inventory
+    # A node that has died or just rebooted has no inventory either. Its cron is probably like the others.
+    if inventory is None and call.is_recorded_by_its_node:
+        inventory = state.inventories[next(iter(sources))].inventory
+    return inventory is None or inventory.skips_running_lines
+
+
+def _has_other_version_run(
+    state: ClusterState, run: DueRun, sources: Sources, unlisted_calls: Callable[[str], list[JobHistoryEntry]]
+) -> bool:
+    """Return whether `run` only seems missed because the nodes have different versions of the crontab.
+
+    That is the case if a node with another version ran the job at another time or under another name.
+    `sources` maps node names to the crontab lines that scheduled `run`. `unlisted_calls` returns the calls of
+    the jobs that a node's crontabs lack.
+    """
+    name, line = next(iter(sources.items()))
+    for call in unlisted_calls(name):
+        if call.node not in sources and _is_call_for(call, line, run.due_ms):
+            return True
+    # An incomplete scan is enough: the node's own call shows that it has another version of the line.
+    others = {node.node for node in state.inventories.values() if node.are_lines_reliable} - sources.keys()
+    job = state.jobs.get((run.job, line.election))
+    calls = filter(_is_cron_call, job.runs if job else ())
+    is_near = any(call.node in others and abs(call.tick_ms - run.due_ms) < DRIFT_PERIOD_MS for call in calls)
+    return is_near and _leader_has_other_lines(state, run, sources)
+
+
+def _unlisted_calls(state: ClusterState, election: str, since_ms: int, node: str) -> list[JobHistoryEntry]:
+    """Return the calls of jobs that `node` has no line for, if they may count for a run from `since_ms`."""
+    return [
+        call
+        for key, history in state.jobs.items()
+        if key[1] == election and not state.inventories[node].job_lines(*key)
+        for call in history.runs
+        if _is_cron_call(call) and call.tick_ms + max(call.gap_ms, DEFAULT_GAP_MS) > since_ms
+    ]
+
+
+def _is_cron_call(call: JobHistoryEntry) -> bool:
+    return call.in_crontab and call.state != RunState.MISSED and not call.is_manual
+
+
+def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) -> bool:
+    election = next(iter(sources.values())).election
+    leadership = state.leadership_at(election, run.due_ms)
+    leader = state.inventories.get(leadership.node) if leadership else None
+    if leader is None or leader.node in sources:
+        return False
+    # A leader that has died since is no source, although it had the same line.
+    lines = leader.job_lines(run.job, election)
+    if any(any(leader.surely_due_times(line, run.due_ms - 1, run.due_ms)) for line in lines):
+        return False
+    # One that has lived for less than a minute had no surely due run, but its lines were no different either.
+    installed = {line.key for line in lines if leader.line_installed_ms(line) <= run.due_ms}
+    if leader.node not in state.alive and installed == {line.key for line in sources.values()}:
+        return False
+    return bool(leader.has_lines(election)) or abs(leader.status.changed_ms - run.due_ms) < DRIFT_PERIOD_MS

@@ -1,0 +1,14 @@
+"""Runs that wait for their turn: `LEADER_NEEDS`, `LEADER_LOCK` and `LEADER_OVERLAP=wait`.
+
+A run is claimed at its scheduled time, and waits afterwards. So it counts as running, and second starts,
+missed runs, drains and stops need no further rules. Its guard asks its own agent until it may start
+(`api/waiting.py`).
+
+Read `service.py` first. `rules.py` has the decisions that need only histories, and `parents.py` feeds them.
+`jobs/history/durations.py` keeps the waits out of a job's longest success.
+
+The wait cannot come before the claim: it would outlast the gap, and look like a hung cron.
+
+No setting lets a new run replace a running one, because a job that never finishes would then never raise an
+alert.
+"""

@@ -1,0 +1,174 @@
+"""The rules by which a waiting run is cancelled, and by which its parent counts as successful.
+
+The obvious test of a parent is its last result. But that is yesterday's success if today's run was missed, or
+if both lines are due in the same minute and cron calls the parent second. So the parent's schedule selects
+the run that must have succeeded. Times are Unix milliseconds.
+"""
+
+from collections.abc import Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
+from leader.jobs.history.retry_rules import is_affected_by, is_later_start
+from leader.model.gap import DEFAULT_GAP_MS, MAX_CLOCK_LAG_MS
+from leader.model.inventory import GuardedCrontabLine
+from leader.model.job_history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import DISABLED, FINISHED_STATES, SKIPPED, RunState
+from leader.model.schedule import YEAR_MS
+from leader.model.stop_causes import StopCause
+
+
+class Obstacle(NamedTuple):
+    """The reason why a run may not start now. With a `StopCause`, it never will."""
+
+    reason: str
+    cause: str = ""
+    parent: str = ""
+
+
+REPLACED = Obstacle("another run of the job has replaced it", StopCause.CANCELLED)
+
+
+def find_cancellation(
+    job: JobHistory, run: JobHistoryEntry, disable: JobDisableRecord | None
+) -> Obstacle | None:
+    """Return the reason why a waiting run is no longer wanted, if any."""
+    if is_affected_by(disable, run):
+        return Obstacle("the job was disabled", StopCause.CANCELLED)
+    is_replaced = not run.is_manual and any(_replaces(other, run) for other in job.runs)
+    return REPLACED if is_replaced else None
+
+
+def _replaces(other: JobHistoryEntry, run: JobHistoryEntry) -> bool:
+    # An operator who has lost patience must not get a second run.
+    if other.is_manual:
+        return other.state == RunState.DONE and other.order_ms > run.order_ms
+    # This is a rerun, but the first start was only cut off.
+    if run.is_late and other.state == RunState.DONE and other.is_same_tick(run):
+        return True
+    # Later calls are skipped while a run waits, unless the cluster has given up its silent node.
+    return is_later_start(other, run) and not other.is_cancelled
+
+
+class ParentState(Enum):
+    """What has become of the run that a job needs."""
+
+    SUCCEEDED = auto()
+    RUNNING = auto()
+    FAILED = auto()
+    UNKNOWN = auto()
+    """It is unrecorded, missed or interrupted. Each of these can still change."""
+
+
+def latest_due_ms(lines: Sequence[GuardedCrontabLine], tick_ms: int) -> int | None:
+    """Return when a parent with these lines was last due for a call at `tick_ms`, if that is known."""
+    until_ms = tick_ms + MAX_CLOCK_LAG_MS  # the call may be slightly early
+    predictable = [line for line in lines if line.is_predictable]
+    # Schedules can only be searched forwards, and a year of a frequent one would take long.
+    for span_ms in (HOUR_MS, DAY_MS, JOB_EXPIRY_MS, YEAR_MS):
+        if times := [at for line in predictable for at in line.due_times(until_ms - span_ms, until_ms)]:
+            return max(times)
+    return None
+
+
+def nearer_run_ms(parent: JobHistory, due_ms: int, tick_ms: int) -> int | None:
+    """Return the time of a parent's next run, if it has begun and counts instead of the run of `due_ms`.
+
+    Suppose that a report is due at 2:00, and its two parents at 2:00 and 2:01. The second parent was last due
+    yesterday. But when the first one ends, today's run of the second is replacing yesterday's data.
+
+    The obvious rule is to need the parent's latest run. A frequent parent would then starve its child.
+    So only its next run counts, and only if that is nearer to the child's time `tick_ms` than `due_ms` is.
+    """
+    child = _scheduled_minute(tick_ms)
+    nearer = range(child + 1, child + (child - _scheduled_minute(due_ms)))
+    starts_ms = (run.tick_ms for run in parent.runs if run.is_scheduled_start)
+    return min((at_ms for at_ms in starts_ms if _scheduled_minute(at_ms) in nearer), default=None)
+
+
+def _scheduled_minute(tick_ms: int) -> int:
+    return (tick_ms + MAX_CLOCK_LAG_MS) // MINUTE_MS
+
+
+def moved_run_ms(
+    parent: JobHistory,
+    lines: Sequence[GuardedCrontabLine],
+    child_lines: Sequence[GuardedCrontabLine],
+    due_ms: int,
+) -> int | None:
+    """Return when a parent ran instead of at `due_ms`, given that its `lines` are newer than that time.
+
+    Suppose that a dump ran at 2:00, and a deploy at 4:00 moves it to 3:00. No run of 3:00 was ever owed.
+
+    The obvious rule is to need the last run of any parent with a new line. But every line looks new on a new
+    machine, where yesterday's success would then stand in for a missed run. So the history must show the
+    move: the last run lies between two times of the new schedule.
+
+    That is also true of yesterday's run, if a move to an earlier time has skipped today's. So the run must be
+    nearer to `due_ms` than to the previous time, or be newer than the child's previous time.
+    """
+    last_ms = next((run.tick_ms for run in parent.runs if not run.is_manual), 0)
+    previous_ms = latest_due_ms(lines, due_ms - MINUTE_MS) or 0
+    if (
+        not _scheduled_minute(previous_ms + MINUTE_MS)
+        < _scheduled_minute(last_ms)
+        < _scheduled_minute(due_ms)
+    ):
+        return None
+    child_ms = latest_due_ms(child_lines, due_ms - MINUTE_MS)
+    is_new_to_child = child_ms is not None and _scheduled_minute(child_ms) < _scheduled_minute(last_ms)
+    return last_ms if is_new_to_child or due_ms - last_ms < last_ms - previous_ms else None
+
+
+def scheduled_parent_state(parent: JobHistory, due_ms: int) -> ParentState:
+    """Return the state of a parent's run that was due at `due_ms`. A later run can stand in for it."""
+    runs = [run for run in parent.runs if run.tick_ms >= due_ms - (0 if run.is_manual else MAX_CLOCK_LAG_MS)]
+    # A skipped run never gets a result. The run that was active, and so caused the skip, takes its place.
+    if runs and runs[-1].state == SKIPPED:
+        earlier = (run for run in parent.runs if run.order_ms < runs[-1].order_ms)
+        runs += [run for run in earlier if _was_active(run, due_ms)][:1]
+    return _state_of(runs)
+
+
+def _was_active(run: JobHistoryEntry, at_ms: int) -> bool:
+    # A duration omits the wait for the claim, so a run can end a little later than its entry says.
+    has_ended_since = run.state in FINISHED_STATES and run.wall_end_ms >= at_ms - MAX_CLOCK_LAG_MS
+    return run.state == RunState.RUNNING or has_ended_since
+
+
+def unscheduled_parent_state(parent: JobHistory, child: JobHistory, called_ms: int) -> ParentState:
+    """Return the state of a parent without a known schedule, such as one that a timer starts.
+
+    No due time selects the run that is needed. The obvious substitute is the parent's last success. But if
+    its timer has stopped, that one success would start the child every day. And if the parent has run again
+    since, its output may be half replaced. So a success counts only if both of these hold:
+
+    - It ended after the child's last success, so the child has not used it yet.
+    - It is the parent's latest run as of the child's call, or a later run. A call up to one gap after the
+      child's counts as simultaneous, since two timers fire in any order.
+
+    A run that begins even later cannot undo a success. Otherwise a frequent parent could starve its child.
+    """
+    since_ms = child.last_success.wall_end_ms if child.last_success else 0
+    for run in parent.runs:  # newest first
+        if run.state == RunState.DONE and run.wall_end_ms > since_ms:
+            return ParentState.SUCCEEDED
+        # This is the parent's latest call, so an earlier success is outdated.
+        if run.state not in (SKIPPED, RunState.TAKEN) and run.started_ms < called_ms + DEFAULT_GAP_MS:
+            break
+    # An old failure decides nothing, since the parent's next call may be about to arrive.
+    recent = (run for run in parent.runs if run.wall_end_ms > called_ms - DEFAULT_GAP_MS)
+    return _state_of([*parent.running, *(run for run in recent if run.state != RunState.DONE)])
+
+
+def _state_of(runs: Sequence[JobHistoryEntry]) -> ParentState:
+    """Return the best state that any of these runs has. The newest comes first."""
+    states = [run.state for run in runs if run.state not in (SKIPPED, RunState.TAKEN)]
+    if RunState.DONE in states:
+        return ParentState.SUCCEEDED
+    if RunState.RUNNING in states:
+        return ParentState.RUNNING
+    is_final = states and states[0] in (RunState.FAILED, RunState.STOPPED, DISABLED)
+    return ParentState.FAILED if is_final else ParentState.UNKNOWN

@@ -1,0 +1,56 @@
+"""The hold that a stopping agent leaves on the locks and reruns of its running commands.
+
+A silent node soon loses its locks, because it has probably crashed. An agent that is stopped knows better:
+its commands continue. So it marks their tickets, and the other nodes wait longer.
+
+The obvious rule is to do so at every clean stop. But in a shutdown, too, the agent stops before the commands
+are killed. Their locks and reruns would then wait for nothing.
+"""
+
+from collections.abc import Collection
+
+from leader.base import clock
+from leader.base.durations import MINUTE_MS, format_duration
+from leader.base.event_bus import AgentEvent
+from leader.base.logs import log
+from leader.jobs.history.store import JobHistoryStore
+from leader.jobs.waiting.machine_shutdown import may_be_shutting_down
+from leader.model.job_history import JobHistoryEntry
+from leader.model.runs import RunRecord
+from leader.problems.model import list_names
+
+HOLD_MS = 10 * MINUTE_MS
+"""It cannot be longer than `LOST_NODE_TIMEOUT_NS`, after which the other nodes end the tickets."""
+
+
+async def hold_running_commands(
+    history: JobHistoryStore, node: str, lost_nonces: Collection[str], *, uses_cron: bool
+) -> bool:
+    """Hold this node's runs, except those that have lost their guard. Return whether there are any."""
+    own = (run for run in history.tickets.open_runs() if run.node == node and run.nonce not in lost_nonces)
+    runs = [run for run in own if _needs_hold(history, run)]
+    if not runs:
+        return False
+    extra = {"fields": {"jobs": list_names(sorted({run.job for run in runs}))}}
+    if await may_be_shutting_down(uses_cron=uses_cron):
+        until_ms = 0  # the previous agent's hold may still stand
+        log.info("the machine seems to be shutting down, so no lock or rerun waits for it", extra=extra)
+    else:
+        until_ms = clock.wall_ms() + HOLD_MS
+        message = "jobs are still running: their locks and reruns wait up to %s for this agent's return"
+        log.warning(message, format_duration(HOLD_MS), extra=extra)
+    for run in runs:
+        history.tickets.hold(run, until_ms)
+    return True
+
+
+def _needs_hold(history: JobHistoryStore, run: RunRecord) -> bool:
+    ticket = history.run_ticket((run.job, run.election), JobHistoryEntry.from_record(run))
+    # A waiting run holds no lock. But its rerun would move it away from the files of its parent.
+    return bool(ticket.rerun_ms or (ticket.lock and not ticket.is_waiting))
+
+
+def end_holds_of_forgotten_node(history: JobHistoryStore, event: AgentEvent) -> None:
+    """Handle an event of this agent. `leader forget` says that a node is gone, with all its commands."""
+    if event["event"] == "forgotten":
+        history.tickets.end_holds(str(event["dropped"]))

@@ -1,0 +1,192 @@
+"""A fake agent for `top`, and helpers that read its screen as plain text."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import asdict, replace
+from typing import Any
+
+from textual.pilot import Pilot
+
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.display.top.app import TopApp
+from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
+from leader.http_server.http import json_line
+from leader.jobs.crontab.command_labels import job_labels
+from leader.model.job_status import IsLeaderResult, JobStatusReport, LateRunForecast
+from leader.model.run_log import RunListing
+from leader.problems.model import Problem
+from leader.problems.safeguards import SafeguardReport
+from tests.support.derived import report_from_status, report_from_views
+from tests.support.polling import eventually
+from tests.unit.display.examples import CLUSTER, DEFAULT, LED, node
+from tests.unit.display.job_examples import WALL_MS
+
+NAMES = [f"election-{number:02}" for number in range(50)]
+LARGE = replace(
+    CLUSTER,
+    elections=tuple(replace(DEFAULT, election=name) for name in NAMES),
+    nodes=tuple(
+        replace(
+            node(f"web-{number:03}", "candidate"),
+            roles=dict.fromkeys(NAMES, "candidate"),
+            priority=dict.fromkeys(NAMES, 100),
+        )
+        for number in range(200)
+    ),
+)
+LEADING = replace(CLUSTER, elections=(LED, *CLUSTER.elections[1:]))
+
+
+class FakeAgent:
+    """Responds from `view` unless `is_offline`, and rejects actions if `refusal` holds a message."""
+
+    def __init__(self, view: ClusterStatusView = CLUSTER) -> None:
+        self.view = view
+        self.is_offline = False
+        self.errors: dict[str, Exception] = {}
+        """The error that the request for the `verdict` or the `job_status` raises."""
+        self.refusal = ""
+        self.job_action_response: Mapping[str, Any] = {"changed": True, "warning": ""}
+        self.denial = ""
+        """Unlike a refusal, this is known before an action."""
+        self.commands = {}
+        self.listing: RunListing | None = None
+        self.opened_runs: list[str] = []
+        self.output: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
+        self.job_report: JobStatusReport | None = None
+        self.safeguard_report: SafeguardReport | None = None
+        self.safeguard_report_if_paused: SafeguardReport | None = None
+        self.attempts: dict[str, int] = {}
+        self.forecasts: tuple[LateRunForecast, ...] = ()
+        self.is_leader_results: tuple[IsLeaderResult, ...] = ()
+        self.problems: tuple[Problem, ...] = ()
+        """Added to those that follow from the view."""
+        self.leaders: dict[str, str] = {}
+        self.calls: list[str] = []
+        self.past = LeadershipHistoryView((), ())
+        self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
+
+    async def status(self) -> Mapping[str, Any]:
+        if self.is_offline:
+            raise AgentOfflineError("nobody")
+        return asdict(self.view)
+
+    async def history(self) -> Mapping[str, Any]:
+        if self.is_offline:
+            raise AgentOfflineError("nobody")
+        return asdict(self.past)
+
+    async def jobs(self) -> Mapping[str, Any]:
+        if self.is_offline:
+            raise AgentOfflineError("nobody")
+        return {"jobs": [asdict(job) for job in self.view.jobs]}
+
+    async def job_status(self, job: str = "") -> Mapping[str, Any]:
+        if error := self.errors.get("job_status"):
+            raise error
+        report = self.job_report or report_from_views(self.view.node, self.view.jobs, WALL_MS)
+        jobs = tuple(each for each in report.jobs if job in ("", each.job))
+        return json.loads(json_line(replace(report, jobs=jobs)))
+
+    async def run_notes(self, _job: str) -> Mapping[str, Any]:
+        return {"attempts": self.attempts}
+
+    async def annotations(self, _job: str = "") -> Mapping[str, Any]:
+        return json.loads(
+            json_line({"forecasts": self.forecasts, "is_leader_results": self.is_leader_results})
+        )
+
+    async def scanned_leaders(self) -> Mapping[str, str]:
+        return self.leaders
+
+    async def verdict(self) -> Mapping[str, Any]:
+        if error := self.errors.get("verdict"):
+            raise error
+        report = report_from_status(self.view, self.view.jobs, self.past.incidents, WALL_MS)
+        report = replace(report, problems=(*report.problems, *self.problems))
+        return json.loads(json_line(report)) | {"status": await self.status()}
+
+    async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
+        if self.is_offline:
+            raise AgentOfflineError("nobody")
+        report = self.safeguard_report_if_paused if if_paused else self.safeguard_report
+        return report and asdict(report)
+
+    async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
+        return self._done(f"{action} {job} {election}", self.job_action_response)
+
+    def run_job(self, job: str, election: str) -> int:
+        self.calls.append(f"run {job} {election}")
+        return 3
+
+    def read_commands(self, _report: JobStatusReport) -> dict:
+        return self.commands
+
+    def read_labels(self, report: JobStatusReport):
+        return job_labels(report, self.commands)
+
+    async def runs(self, _job) -> Mapping[str, Any]:
+        if self.listing is None:
+            raise AgentRejectedRequestError("the feature run_log is down")
+        return json.loads(json_line(self.listing))
+
+    async def run_output(self, _job, run) -> AsyncIterator[tuple[str, str]]:
+        self.opened_runs.append(run.id)
+        while True:
+            yield await self.output.get()
+
+    async def services(self) -> Mapping[str, Any]:
+        return {"services": []}
+
+    async def check_allowed(self, *_) -> None:
+        if self.denial:
+            raise AgentRejectedRequestError(self.denial)
+
+    check_run = check_allowed
+
+    async def events(self) -> AsyncIterator[Mapping[str, Any]]:
+        yield {"event": "snapshot", "status": await self.status()}
+        while change := await self._queue.get():
+            yield change
+
+    async def step_down(self, election: str) -> Mapping[str, Any]:
+        return self._done(f"step-down {election}", {"successor": "web-3"})
+
+    async def pause(self) -> Mapping[str, Any]:
+        return self._done("pause", {})
+
+    async def resume(self) -> Mapping[str, Any]:
+        return self._done("resume", {"resumed": True})
+
+    def publish(self, change: Mapping[str, Any]) -> None:
+        """Publish one change event."""
+        self._queue.put_nowait(change)
+
+    def go_offline(self) -> None:
+        """End the event stream and go offline."""
+        self.is_offline = True
+        self._queue.put_nowait(None)
+
+    def _done(self, call: str, answer: Mapping[str, Any]) -> Mapping[str, Any]:
+        self.calls.append(call)
+        if self.refusal:
+            raise AgentRejectedRequestError(self.refusal)
+        return answer
+
+
+def top(agent: FakeAgent, size=(80, 24), *, in_ascii: bool = False):
+    """Return a context that runs `top` with frozen clocks on an in-memory terminal, and yields its pilot."""
+    return TopApp(agent, lambda: 0, lambda: WALL_MS, in_ascii=in_ascii).run_test(size=size)
+
+
+def screen(pilot: Pilot) -> str:
+    """Return the screen's text without trailing spaces."""
+    strips = pilot.app.screen._compositor.render_strips()
+    return "".join(f"{strip.text.rstrip()}\n" for strip in strips)
+
+
+async def shows(pilot: Pilot, *texts: str) -> None:
+    """Wait until the screen contains all these texts."""
+    await pilot.pause()
+    await eventually(lambda: all(text in screen(pilot) for text in texts))

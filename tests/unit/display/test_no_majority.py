@@ -1,0 +1,70 @@
+"""Without a majority, the screens name the consequence and the remedy once, and promise no run."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.cli.doctor import format_report
+from leader.display.job_list import summarize_jobs
+from leader.display.jobs import cluster_warnings, job_state_lines, piped_job_table
+from leader.display.status import quorum_line
+from leader.display.verdict import verdict_messages
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.problems.model import Problem
+from tests.unit.display.examples import NO_MAJORITY
+from tests.unit.display.job_examples import JOBS, SCHEDULED
+from tests.unit.display.rendering import render
+from tests.unit.display.test_every_problem import screens, transmitted
+from tests.unit.display.test_health import ALL_HEALTHY, verdict_of
+
+
+@pytest.mark.parametrize("tolerates", [-1, 0])
+def test_screens_say_that_no_job_can_start_only_without_a_majority(tolerates):
+    """The line about the Redis servers is also in the details of one election."""
+    verdict = verdict_of(replace(ALL_HEALTHY, tolerates=tolerates))
+    for text in (*screens(verdict).values(), quorum_line(verdict.view).text):
+        assert ("no job can start here" in text) == (tolerates < 0)
+
+
+def test_lost_majority_is_one_problem_with_its_remedy():
+    """An unrelated problem stays, and so does each server's diagnosis. A monitoring system gets them all."""
+    verdict = transmitted(verdict_of(replace(NO_MAJORITY, unfit="the disk is full")))
+    outage, unfit = verdict_messages(verdict)
+    assert outage.text == "no majority, so no job can start here; restore access to Redis servers c, d, e"
+    assert outage.details == tuple(server.problem for server in NO_MAJORITY.instances if not server.votes)
+    assert "the disk is full" in unfit.text
+    assert [line.text for line in cluster_warnings(JOBS, verdict.problems)] == [outage.text]
+    texts = screens(verdict)
+    for name in ("status", "doctor"):
+        assert f"has 2 problems - {outage.text} {outage.details[0]}" in texts[name]
+        assert texts[name].count("majority") == 1
+    assert all(problem.message in texts["health"] for problem in verdict.problems)
+
+
+@pytest.mark.parametrize(
+    ("kind", "election", "expected"),
+    [
+        ("no-majority", "", "unknown"),
+        ("no-leader", "default", "unknown"),
+        ("no-leader", "reports", "in 1h"),
+        ("server-down", "", "in 1h"),
+    ],
+)
+def test_next_run_has_no_countdown_during_an_outage(kind, election, expected):
+    """The piped table keeps it."""
+    report = replace(JOBS, jobs=(SCHEDULED,))
+    (job,) = summarize_jobs(report, [Problem(kind, "a fault", election=election)])
+    assert job.next_run().text == expected
+    assert ("next run" in render(*job_state_lines(job), width=80)) == (expected != "unknown")
+    assert render(piped_job_table([job]), width=None) == render(
+        piped_job_table(summarize_jobs(report)), width=None
+    )
+
+
+def test_doctor_does_not_repeat_its_diagnosis_of_a_server_in_the_verdict():
+    """Its finding also has the reason and the fix."""
+    fault = NO_MAJORITY.instances[-1].problem
+    finding = DoctorFinding(
+        severity=FindingSeverity.CRITICAL, code="instance-refused", what=fault, why="", remedy="start it"
+    )
+    assert render(*format_report([finding], [], verdict_of(NO_MAJORITY)), width=200).count(fault) == 1

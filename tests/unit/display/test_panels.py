@@ -1,0 +1,465 @@
+"""The panels of `leader top`, on an in-memory terminal."""
+
+from dataclasses import replace
+
+import pytest
+from rich.cells import cell_len
+
+from leader.base.durations import SECOND_NS
+from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView, StallOrClockJumpView
+from leader.display.top.cluster_panels import cluster_panels
+from leader.display.top.election_panel import election_panel, timeline
+from leader.display.top.event_panel import event_panel
+from leader.display.top.layout import Layout
+from leader.display.top.model import DashboardStateCache
+from leader.model.job_status import IsLeaderResult
+from leader.model.uncertain_runs import POSSIBLY_MISSED
+from leader.problems.model import Problem
+from leader.problems.verdict import Verdict
+from tests.support.derived import report_from_status
+from tests.support.polling import eventually
+from tests.unit.display.examples import (
+    CLUSTER,
+    DEAD,
+    DEFAULT,
+    HEALTHY,
+    LED,
+    NO_MAJORITY,
+    PAUSED,
+    TERM,
+    UNANIMOUS,
+    UNFIT,
+    VACANT,
+    default_candidate,
+    instance,
+    large,
+    vote,
+)
+from tests.unit.display.fakes import FakeAgent, screen, shows, top
+from tests.unit.display.job_examples import JOBS, SCHEDULED, WALL_MS
+
+THREE = replace(
+    CLUSTER,
+    majority=2,
+    elections=(replace(DEFAULT, votes=tuple(map(vote, "abc"))),),
+    instances=tuple(map(instance, "abc")),
+    nodes=tuple(default_candidate(f"web-{number}") for number in (1, 2, 3)),
+)
+"""Three nodes and three servers. This node, web-2, follows web-1."""
+LEADING = replace(THREE, elections=(replace(LED, votes=LED.votes[:3]),))
+SERVER_DOWN = replace(
+    THREE,
+    tolerates=0,
+    elections=(replace(DEFAULT, votes=(vote("a"), vote("b"), vote("c", "unknown", ""))),),
+    instances=(instance("a"), instance("b"), instance("c", DEAD.format("c"))),
+)
+PLAIN_JOB = JOBS.jobs[2]
+EVENT = {"event": "leader-changed", "at": "2026-11-25T07:52:10Z"}
+
+
+def leadership(node: str, began: str, ended: str = "", cause: str = "", gap_ms=None) -> LeadershipPeriodView:
+    """Build a leadership from times of today. It is 07:52:10."""
+    times = (time and f"2026-11-25T{time}Z" for time in (began, ended))
+    return LeadershipPeriodView("default", TERM, node, *times, 130_000, cause, "the agent's reason", gap_ms)
+
+
+HISTORY = (
+    leadership("web-1", "07:50:00"),
+    leadership("web-3", "07:45:00", "07:49:00", "quorum-lost", 60_000),
+    leadership("web-2", "07:42:10", "07:45:00", "handed-over", 20),
+)
+
+
+def text_of(lines) -> str:
+    """Join screen lines without their styles."""
+    return "\n".join("".join(cell.text for cell in line) for line in lines)
+
+
+def words_of(lines) -> list[str]:
+    """Return each line without its padding."""
+    return [" ".join(line.split()) for line in text_of(lines).splitlines()]
+
+
+def agent_with_jobs(view, count: int) -> FakeAgent:
+    """Return an agent with this many jobs that have never run."""
+    agent = FakeAgent(view)
+    agent.job_report = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=f"task-{n:04}") for n in range(count)))
+    return agent
+
+
+def with_long_names(view):
+    """Give each node, server and election a name of about 60 characters, and add two servers."""
+
+    def longer(name: str) -> str:
+        return name and f"a-rather-long-prefix-that-all-of-the-names-have-in-common-{name}"
+
+    return replace(
+        view,
+        node=longer(view.node),
+        majority=4,
+        nodes=tuple(replace(node, name=longer(node.name)) for node in view.nodes),
+        instances=tuple(instance(longer(name), DEAD.format(name) * (name == "g")) for name in "abcdefg"),
+        elections=tuple(
+            replace(
+                each,
+                election=longer(each.election),
+                leader=longer(each.leader),
+                votes=tuple(vote(longer(name), holder=longer(each.leader)) for name in "abcdef"),
+            )
+            for each in view.elections
+        ),
+    )
+
+
+# The layout.
+
+
+@pytest.mark.parametrize(
+    ("size", "job_count", "has_panels"),
+    [
+        *(((80, 24), 7, True), ((80, 24), 8, False), ((79, 50), 1, False)),
+        *(((80, 32), 2000, True), ((80, 31), 2000, False), ((80, 17), 0, True), ((80, 16), 0, False)),
+    ],
+)
+async def test_panels_appear_only_if_they_hide_none_of_the_first_15_jobs(size, job_count, has_panels) -> None:
+    """Three nodes need 17 rows, and one more for each job."""
+    async with top(agent_with_jobs(THREE, job_count), size) as pilot:
+        await shows(pilot, "? help", "web-1", *(f"task-{n:04}" for n in range(min(15, job_count))))
+        assert ("1 Election " in screen(pilot)) is has_panels
+
+
+@pytest.mark.parametrize("view", [SERVER_DOWN, replace(NO_MAJORITY, instances=NO_MAJORITY.instances[1:4])])
+async def test_problem_keeps_the_panels_on_a_screen_without_a_spare_row(view) -> None:
+    """The jobs scroll instead."""
+    agent = agent_with_jobs(THREE, 7)
+    async with top(agent) as pilot:
+        await shows(pilot, "task-0006", "4 Events")
+        agent.view = view
+        agent.publish(EVENT)
+        await shows(pilot, "has 1 problem", "1 Election", "silent for 40s", "4 Events", "task-0000", "below")
+
+
+async def test_node_that_leaves_does_not_switch_to_the_panels() -> None:
+    """With three nodes, they would fit."""
+    agent = agent_with_jobs(replace(THREE, nodes=(*THREE.nodes, default_candidate("web-4"))), 7)
+    async with top(agent) as pilot:
+        await shows(pilot, "4 ready")
+        agent.view = THREE
+        agent.publish(EVENT)
+        await shows(pilot, "3 ready: web-1, web-2, web-3")
+
+
+@pytest.mark.parametrize(("job_count", "event_lines"), [(2, 8), (20, 4), (2000, 3)])
+async def test_events_get_the_rows_that_the_jobs_do_not_need(job_count, event_lines) -> None:
+    """They take at most a quarter of the screen."""
+    async with top(agent_with_jobs(THREE, job_count), (100, 40)) as pilot:
+        await shows(pilot, "4 Events", "5 Jobs")
+        lines = screen(pilot).splitlines()
+        events, jobs = (
+            next(n for n, line in enumerate(lines) if it in line) for it in ("4 Events", "5 Jobs")
+        )
+        assert jobs - events - 2 == event_lines
+
+
+@pytest.mark.parametrize("size", [(80, 34), (100, 34), (140, 40)])
+async def test_200_nodes_7_servers_and_50_elections_with_long_names_stay_readable(size) -> None:
+    """The faulty node and server come first, and each name keeps the end in which it differs."""
+    view = large(50, 200)
+    view = with_long_names(replace(view, nodes=(*view.nodes[:-1], replace(view.nodes[-1], paused=True))))
+    async with top(agent_with_jobs(view, 2000), size) as pilot:
+        await shows(pilot, "6 of 7, 4 needed", "48 more, each with a leader", "2000 jobs")
+        await shows(pilot, "199  paused", "195 more, all fine", "-g  silent for 40s", "2 more, all fine")
+        await shows(pilot, "on-00: ", "e-000 ")
+        framed = [line for line in screen(pilot).splitlines() if line[0] in "╭│╰"]
+        assert {(cell_len(line), line[-1] in "╮│╯") for line in framed} == {(size[0], True)}
+
+
+async def test_80x24_lists_15_of_2000_jobs_with_long_names_that_differ_at_their_ends() -> None:
+    """The header still names the leaders."""
+    agent = agent_with_jobs(with_long_names(large(50, 200)), 2000)
+    jobs = (replace(job, job=f"{'synchronise-' * 4}{job.job}") for job in agent.job_report.jobs)
+    agent.job_report = replace(JOBS, jobs=tuple(jobs))
+    async with top(agent) as pilot:
+        await shows(pilot, "node-000", *(f"task-{number:04}" for number in range(15)))
+
+
+@pytest.mark.parametrize("width", [80, 81, 119, 120, 200])
+@pytest.mark.parametrize(
+    "view", [THREE, HEALTHY, NO_MAJORITY, VACANT, PAUSED, UNFIT, replace(THREE, elections=(), nodes=())]
+)
+def test_panels_fill_their_width_and_contain_no_control_character(view, width) -> None:
+    """Names and reasons come from other machines, and may have wide characters."""
+    bad = "名前\x1b[31m\n{0}" * 9
+    view = replace(
+        view,
+        nodes=(*view.nodes, replace(THREE.nodes[0], name=bad, reason=bad)),
+        instances=(instance(bad), *view.instances),
+        elections=tuple(replace(each, leader=each.leader and bad) for each in view.elections),
+    )
+    past = (
+        leadership(bad, "07:50:00"),
+        replace(leadership(bad, "07:00:00", "07:49:00", "unfit"), reason=bad),
+    )
+    lines = [
+        *election_panel(view, past, WALL_MS, width),
+        *cluster_panels(view, Layout(width, 40, 5)),
+        *events_of(view, past, width=width),
+    ]
+    assert {(cell_len(line), line.isprintable()) for line in text_of(lines).split("\n")} == {(width, True)}
+
+
+async def test_every_pane_works_at_40x10() -> None:
+    """Each has the header, its column titles and a row."""
+    async with top(agent_with_jobs(THREE, 3), (40, 10)) as pilot:
+        for key, text in zip(
+            "012345", ("task-0000", "default", "web-1", "votes", "none yet", "task-0000"), strict=True
+        ):
+            await pilot.press(key)
+            await shows(pilot, "OK", "leader     web-1", text, "q quit")
+
+
+async def test_number_keys_enlarge_a_panel_below_the_same_header() -> None:
+    """Pane 1 also has the lease, the generation and the version."""
+    async with top(agent_with_jobs(THREE, 3)) as pilot:
+        for key, title in zip(
+            "12345", ("Elections", "Nodes", "Redis servers", "Events", "Jobs"), strict=True
+        ):
+            await pilot.press(key)
+            await shows(pilot, f"╭─ {key} {title} ", "cluster prod has no problems", "leader     web-1")
+            assert screen(pilot).count("╭") == 1
+        await pilot.press("1")
+        await shows(pilot, "lease 10s, generation 3, version 0.1.0")
+        await pilot.resize_terminal(60, 15)
+        await eventually(lambda: "╭" not in screen(pilot))
+        await shows(pilot, "lease 10s, generation 3, version 0.1.0")
+
+
+# Election, Nodes and Redis servers.
+
+
+@pytest.mark.parametrize(
+    ("view", "line", "frame_colour"),
+    [
+        (THREE, "web-1 has led for 2m10s lease ▇▇▇▇▇▇▇▇▇▁ votes ● ● ● 3 of 3, 2 needed", "dim"),
+        (SERVER_DOWN, "web-1 has led for 2m10s lease ▇▇▇▇▇▇▇▇▇▁ votes ● ● ○ 2 of 3, 2 needed", "dim"),
+        (NO_MAJORITY, "unknown leader: this node sees no majority", "red"),
+        (
+            replace(THREE, elections=(replace(DEFAULT, leader=""),)),
+            "nobody leads this node may take over in 8.1s",
+            "red",
+        ),
+        (
+            replace(
+                THREE,
+                elections=(replace(DEFAULT, votes=[replace(vote(n), standing_ms=9000) for n in "abc"]),),
+            ),
+            "web-1 not renewed for 9s lease ▇▁▁▁▁▁▁▁▁▁ votes ● ● ● 3 of 3, 2 needed",
+            "yellow",
+        ),
+    ],
+    ids=["healthy", "server down", "no majority", "vacant", "late renewal"],
+)
+def test_election_says_who_leads_and_how_many_servers_vote(view, line, frame_colour) -> None:
+    """Its frame is coloured only if the leadership itself is in trouble."""
+    lines = election_panel(view, HISTORY, WALL_MS, 80)
+    assert (words_of(lines)[1], lines[0][0].style) == (f"│ {line} │", frame_colour)
+
+
+def test_leader_is_not_called_late_just_before_a_timely_renewal() -> None:
+    """Its status was polled a third of a lease after the last one, and is a second old."""
+    state = DashboardStateCache(lambda _report: {})
+    state.view = replace(LEADING, elections=(replace(LEADING.elections[0], remaining_ms=5650),))
+    assert "web-2 has led for" in text_of(election_panel(state.status_at(SECOND_NS), (), WALL_MS, 80))
+
+
+def test_server_with_an_expired_lease_or_another_holder_is_no_vote() -> None:
+    """Both respond."""
+    votes = vote("a"), replace(vote("b"), standing_ms=10_000), vote("c", holder="web-3")
+    view = replace(THREE, elections=(replace(DEFAULT, votes=votes),))
+    assert "1 of 3, 2 needed" in text_of(election_panel(view, HISTORY, WALL_MS, 80))
+    assert text_of(cluster_panels(view, Layout(80, 24, 3))).count("votes for web-1") == 1
+
+
+def test_several_elections_show_the_two_worst_and_count_the_rest() -> None:
+    """The vacant ones are last in the input."""
+    vacant = (replace(DEFAULT, election=name, leader="") for name in "xyz")
+    lines = words_of(election_panel(replace(HEALTHY, elections=(UNANIMOUS, *vacant)), (), WALL_MS, 80))
+    assert [line[:17] for line in lines[1:3]] == ["│ x: nobody leads", "│ y: nobody leads"]
+    assert "2 more, 1 without a leader" in lines[3]
+
+
+@pytest.mark.parametrize(
+    ("past", "drawn"),
+    [
+        (HISTORY, "07:42 ┃web-2 ━━━━┃web-3 ━━━━━━━━━░░░░┃web-1 ━━ now"),
+        ((leadership("web-1", "01:00:00"),), f"06:52 web-1 {'━' * 34} now"),
+        (
+            (HISTORY[0], replace(HISTORY[2], cause="unseen", gap_ms=None)),
+            f"07:42 ┃web-2 {'?' * 24}┃web-1 ━━ now",
+        ),
+        (
+            (HISTORY[0], leadership("web-2", "06:52:10", "07:49:58", "expired", 2000)),
+            f"06:52 ┃web-2 {'━' * 31}░━ now",
+        ),
+        ((), "no leadership is known yet"),
+    ],
+    ids=["gap", "over an hour", "unseen end", "short gap", "new"],
+)
+def test_timeline_marks_leaders_gaps_and_unknown_time_by_shape(past, drawn) -> None:
+    """A gap of two seconds is still visible in an hour."""
+    assert text_of([timeline(THREE, THREE.elections[0], past, WALL_MS, 50)]) == drawn
+
+
+def test_timeline_is_unknown_since_the_majority_was_lost() -> None:
+    """The history still calls its last leadership current."""
+    line = timeline(NO_MAJORITY, NO_MAJORITY.elections[0], HISTORY[:1], WALL_MS, 50)
+    assert text_of([line]).endswith(f"━{'?' * 13} now")
+
+
+def test_nodes_and_servers_list_their_problems_first_in_coloured_frames() -> None:
+    """The input has them last."""
+    silent, broken = replace(THREE.nodes[2], seen_ms_ago=79_000), "cron is not running on web-2"
+    view = replace(SERVER_DOWN, nodes=(THREE.nodes[0], replace(THREE.nodes[1], reason=broken), silent))
+    lines = cluster_panels(view, Layout(100, 24, 3))
+    assert words_of(lines)[1:4] == [
+        f"│ web-2 {broken} ││ c silent for 40s │",
+        "│ web-3 silent for 1m19s ││ a votes for web-1 0.4 ms │",
+        "│ web-1 leads ││ b votes for web-1 0.4 ms │",
+    ]
+    assert "no spare" in words_of(lines)[0]
+    assert {cell.style for cell in lines[0] if "─" in cell.text} == {"yellow"}
+
+
+def test_other_nodes_are_unknown_without_a_majority() -> None:
+    """They are not called silent or ready."""
+    text = text_of(cluster_panels(NO_MAJORITY, Layout(80, 24, 5)))
+    assert ("web-1  unknown" in text, "no majority" in text, "ready" in text) == (True, True, False)
+
+
+@pytest.mark.parametrize(("width", "has_load"), [(119, False), (120, True)])
+def test_nodes_show_load_and_memory_from_120_columns(width, has_load) -> None:
+    """Healthy panels have dim frames."""
+    lines = cluster_panels(THREE, Layout(width, 24, 3))
+    assert ("load 0.40  memory 62%" in text_of(lines)) is has_load
+    assert {cell.style for cell in lines[0] if "─" in cell.text} == {"dim"}
+
+
+# Events.
+
+
+def events_of(view, past, incidents=(), problems=(), width=100):
+    """Draw six events."""
+    report = replace(report_from_status(view, (), (), WALL_MS), problems=problems)
+    return event_panel(Verdict(view, report), LeadershipHistoryView(past, incidents), WALL_MS, width, 8)
+
+
+def test_events_are_sentences_with_their_causes_newest_first() -> None:
+    """A hand-over is one event, and so is a report about several jobs."""
+    freeze = StallOrClockJumpView("frozen", "2026-11-25T07:46:00Z", 0, 4000, "this node froze for 4 s")
+    lost = tuple(
+        Problem("lost-runs", "", job=job, subject=POSSIBLY_MISSED, at_ms=WALL_MS - 120_000) for job in "ab"
+    )
+    assert words_of(events_of(THREE, HISTORY, (freeze,), lost))[1:-1] == [
+        "│ 07:50:10 a, b may have missed a run │",
+        "│ 07:50:00 web-1 took over, after up to 1m without a leader │",
+        "│ 07:49:00 web-3 stopped leading: the agent's reason │",
+        "│ 07:46:00 this node froze for 4 s │",
+        "│ 07:45:00 web-3 took over from web-2: an operator asked for it │",
+        "│ 07:42:10 web-2 began to lead │",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("cause", "sentence"),
+    [
+        ("unfit", "web-2 stopped leading: the agent's reason"),
+        ("a-newer-cause", "web-2 stopped leading: the agent's reason"),
+        ("paused", "web-2 stopped leading: web-2 was paused"),
+        ("unseen", "this node last saw web-2 lead"),
+    ],
+)
+def test_event_about_an_end_claims_only_what_is_known(cause, sentence) -> None:
+    """A cause without a sentence of its own gets the agent's."""
+    past = (leadership("web-2", "07:00:00", "07:45:00", cause),)
+    assert words_of(events_of(THREE, past))[1] == f"│ 07:45:00 {sentence} │"
+
+
+def test_failover_of_many_elections_is_one_event() -> None:
+    """It would fill the panel otherwise."""
+    view = large(50, 2)
+    past = tuple(replace(entry, election=it.election) for entry in HISTORY[1:] for it in view.elections)
+    lines = words_of(events_of(view, past, width=140))
+    assert "web-3 took over 50 elections from web-2" in lines[2]
+
+
+# Jobs and key hints.
+
+
+async def test_wide_screen_shows_the_runs_of_the_selected_job() -> None:
+    """An `is-leader` job has its last due time instead."""
+    agent = FakeAgent(THREE)
+    agent.job_report = JOBS
+    agent.is_leader_results = (IsLeaderResult("default", WALL_MS - 10_000, "led", "web-1", (PLAIN_JOB.job,)),)
+    async with top(agent, (130, 30)) as pilot:
+        await shows(pilot, "╭─ send-mails ", "07:51:09  exit 75  web-1  900ms")
+        await pilot.press("end")
+        await shows(pilot, "╭─ python3 ", "last due  07:52:00  web-1 led")
+        await pilot.resize_terminal(129, 30)
+        await eventually(lambda: "╭─ python3 " not in screen(pilot))
+
+
+@pytest.mark.parametrize(
+    ("view", "job", "hints"),
+    [
+        (LEADING, SCHEDULED, "enter open  R run  x disable  d step down  p pause node"),
+        (LEADING, PLAIN_JOB, "enter open  d step down  p pause node"),
+        (THREE, SCHEDULED, "enter open  x disable  p pause node"),
+        (replace(THREE, pause=PAUSED.pause), PLAIN_JOB, "enter open  u resume node"),
+    ],
+    ids=["leader", "is-leader job", "follower", "paused"],
+)
+async def test_key_hints_omit_the_keys_that_cannot_work(view, job, hints) -> None:
+    """The job's own screen follows the same rules."""
+    agent = FakeAgent(view)
+    agent.job_report = replace(JOBS, jobs=(job,))
+    async with top(agent, (100, 24)) as pilot:
+        await shows(pilot, f"? help  q quit  {hints}  / filter  1-5 enlarge")
+        await pilot.press("enter")
+        await shows(pilot, "escape back")
+        assert [key in screen(pilot) for key in ("R run", "x dis")] == [
+            key in hints for key in ("R run", "x dis")
+        ]
+
+
+async def test_omitted_keys_still_say_why_they_cannot_work() -> None:
+    """The job has an `is-leader` line, and this node follows."""
+    agent = FakeAgent(THREE)
+    agent.job_report, agent.denial = replace(JOBS, jobs=(PLAIN_JOB,)), "it cannot start here"
+    async with top(agent) as pilot:
+        await shows(pilot, "python3")
+        for key, reason in (("x", "guarded by is-leader"), ("d", "web-1 does"), ("R", agent.denial)):
+            await pilot.press(key)
+            await shows(pilot, reason)
+
+
+async def test_failed_jobs_problem_is_red_like_its_row() -> None:
+    """Its severity is only a warning."""
+    agent = FakeAgent(THREE)
+    agent.job_report = JOBS
+    agent.problems = (Problem("failed", "send-mails failed", election="default", job="send-mails"),)
+    async with top(agent) as pilot:
+        await shows(pilot, "WARNING", "job send-mails failed")
+        (problem,) = pilot.app.query_one("#header").build_lines()[1][1:]
+        assert problem.style == "bold red"
+
+
+async def test_durations_end_in_the_column_of_their_title() -> None:
+    """They have different lengths."""
+    agent = FakeAgent(THREE)
+    soon = replace(SCHEDULED, job="soon", next_run_ms=WALL_MS + 8_400)
+    agent.job_report = replace(JOBS, jobs=(soon, replace(soon, job="later", next_run_ms=WALL_MS + 192_000)))
+    async with top(agent) as pilot:
+        await shows(pilot, "soon", "later")
+        lines = screen(pilot).splitlines()
+        ends = {line.index(it) + len(it) for line in lines for it in (" NEXT", " 8s", " 3m12s") if it in line}
+        assert len(ends) == 1

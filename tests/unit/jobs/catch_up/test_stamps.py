@@ -1,0 +1,49 @@
+"""Root's stamps, against the agent's account and against ordinary users."""
+
+import os
+import pwd
+from pathlib import Path
+
+import pytest
+
+from leader.base.paths import SYSTEM_RUNTIME_DIR, SYSTEM_STATE_DIR
+from leader.jobs.catch_up import stamps
+
+TICK_MS = 1_790_000_040_000
+
+
+@pytest.fixture(autouse=True)
+def as_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Act as root's launcher, with all paths below a temporary directory."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(stamps, "WITHDRAWAL_TIMEOUT_NS", -1)
+
+
+def test_only_root_can_change_or_lock_its_stamps(tmp_path: Path) -> None:
+    """They are outside the agent's directories, and private whatever the umask."""
+    umask = os.umask(0)
+    try:
+        with stamps.launcher_lock():
+            assert stamps.take_stamp("backup", "default", TICK_MS, "root")
+    finally:
+        os.umask(umask)
+    directory = tmp_path / stamps.ROOT_DIRECTORY
+    assert directory.stat().st_mode & 0o022 == 0
+    assert [path.stat().st_mode & 0o077 for path in directory.iterdir()] == [0, 0, 0]
+    assert not any(
+        Path("/", stamps.ROOT_DIRECTORY).is_relative_to(d) for d in (SYSTEM_STATE_DIR, SYSTEM_RUNTIME_DIR)
+    )
+
+
+def test_users_stamp_is_not_followed_and_blocks_only_that_users_line(tmp_path: Path) -> None:
+    """Each stamp is a link to a missing file, so only its own time can have an effect."""
+    directory = tmp_path / pwd.getpwnam("nobody").pw_dir.lstrip("/") / stamps.USER_DIRECTORY
+    directory.mkdir(parents=True)
+    for job in ("own", "other"):
+        stamp = directory / f"{job}:default"
+        stamp.symlink_to(tmp_path / "target")
+        os.utime(stamp, (TICK_MS / 1000,) * 2, follow_symlinks=False)
+    assert not stamps.take_stamp("own", "default", TICK_MS, "nobody")
+    assert stamps.take_stamp("other", "default", TICK_MS, "root")
+    assert not (tmp_path / "target").exists()

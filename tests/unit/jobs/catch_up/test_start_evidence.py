@@ -1,0 +1,135 @@
+"""The details of the evidence against a lost start that the simulation's scenarios do not reach."""
+
+import asyncio
+import json
+import threading
+from pathlib import Path
+
+import pytest
+
+from leader.base.capacity import MAX_LINES
+from leader.election.rules.quorum import JointQuorum
+from leader.jobs.catch_up import start_file
+from leader.jobs.catch_up.evidence import MAX_ABSENCE_MS, DataEpoch, StartRecord, StartReport, nodes_in_doubt
+from leader.jobs.catch_up.start_file import StartRecordFile
+from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA, decode_record, encode_record
+from leader.records.table import ReplicatedRecordTable
+from tests.support.polling import eventually
+
+KEY, TICK_MS = ("backup", "default"), 1_790_000_040_000
+VOTERS = JointQuorum((("1", "2", "3"),))
+NEW_EPOCHS = {name: DataEpoch(f"e{name}", TICK_MS + 1) for name in "123"}
+RECORD = StartRecord({KEY: TICK_MS - 60_000})
+
+
+def doubts(reports: dict[str, StartReport], epochs: dict[str, DataEpoch] = NEW_EPOCHS) -> list[str]:
+    """Return the nodes that keep node a from claiming the run."""
+    return nodes_in_doubt(KEY, TICK_MS, VOTERS, epochs, reports, "a")
+
+
+def report(record: StartRecord = RECORD, servers: str = "123") -> StartReport:
+    """Return a node's report in the new epochs of these servers."""
+    return record.report(map(NEW_EPOCHS.get, servers), [KEY], ())
+
+
+def test_node_with_a_pending_claim_does_not_vouch_for_that_job() -> None:
+    """The claim may have a grant from before the data loss."""
+    assert doubts({"a": report()}) == []
+    assert doubts({"a": RECORD.report(NEW_EPOCHS.values(), [KEY], {KEY})}) == ["a"]
+
+
+def test_intact_server_and_reported_epoch_together_form_a_majority() -> None:
+    """Either one alone is not enough."""
+    epochs = NEW_EPOCHS | {"1": DataEpoch("old", 0)}
+    assert doubts({"a": report(servers="2")}, epochs) == []
+    assert doubts({"a": report(servers="2")}) == doubts({"a": report(servers="")}, epochs) == ["a"]
+
+
+def test_server_under_two_names_counts_once() -> None:
+    """Both names show the same epoch."""
+    assert doubts({}, dict.fromkeys("12", DataEpoch("old", 0))) == ["a"]
+
+
+def test_node_that_left_before_the_run_is_not_needed_nor_are_its_candidates() -> None:
+    """The last report of a node that is gone for good must not block every later run."""
+    own = StartRecord(RECORD.last_start_ms, {("default", "b"): TICK_MS - 60_000, ("other", "d"): None})
+    assert doubts({"a": report(own), "b": StartReport(candidates={("default", "c"): None})}) == []
+
+
+def test_candidate_is_noted_as_left_once_and_forgotten_later_unless_it_returns() -> None:
+    """The first time counts, since a later one would block more runs."""
+    node = "default", "b"
+    left = StartRecord().with_candidates({node}, (), 0).with_candidates((), {node}, 5)
+    assert left.with_candidates((), {node}, 9).candidates == {node: 5}
+    assert left.with_candidates({node}, (), 9).candidates == {node: None}
+    assert left.with_candidates((), {node}, 5 + MAX_ABSENCE_MS).candidates == {}
+
+
+def test_report_of_all_lines_with_the_longest_names_is_replicated_unchanged() -> None:
+    """A report that is too large would keep every run from starting late."""
+    names = [str(number).rjust(64, "x") for number in range(MAX_LINES)]
+    full = StartReport(
+        frozenset("123"), {(n, n): TICK_MS for n in names}, {(n, n): None for n in names[:500]}
+    )
+    writer, reader = (ReplicatedRecordTable(START_REPORT_SCHEMA) for _ in range(2))
+    writer.put("a", full)
+    reader.receive(writer.records["a"])
+    assert reader["a"] == full
+
+
+async def test_saved_start_survives_a_restart_and_an_earlier_tick(tmp_path: Path) -> None:
+    """The second start comes from a clock that was set back."""
+    file = StartRecordFile(tmp_path, "c")
+    file.record = RECORD
+    assert await file.save_start(KEY, TICK_MS)
+    assert await file.save_start(KEY, TICK_MS - 3_600_000)
+    assert StartRecordFile(tmp_path, "c").record.last_start_ms == {KEY: TICK_MS}
+
+
+@pytest.mark.parametrize("text", ["", "[]", json.dumps({"last_starts": [["a", "b", "c"]], "candidates": []})])
+def test_damaged_start_file_vouches_for_nothing(tmp_path: Path, text: str) -> None:
+    """The agent still starts."""
+    (tmp_path / "starts-c.json").write_text(text)
+    assert StartRecordFile(tmp_path, "c").record == StartRecord()
+
+
+async def test_job_requires_saving_until_its_removal_is_on_disk(tmp_path: Path) -> None:
+    """Otherwise the old file would vouch for a start that was not saved."""
+    file = StartRecordFile(tmp_path, "c")
+    file.record = RECORD
+    await file.save()
+    file.record = StartRecord()
+    assert file.requires_saving(KEY)
+    await file.save()
+    assert not file.requires_saving(KEY)
+
+
+async def test_start_during_a_slow_write_waits_for_a_write_of_its_own(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The write that is under way lacks the start. Concurrent starts share the next one."""
+    may_finish, texts = threading.Event(), []
+
+    def slow_replace(_path: Path, text: str, *, durably: bool) -> None:
+        texts.append(text)
+        assert durably
+        may_finish.wait()
+
+    monkeypatch.setattr(start_file, "replace", slow_replace)
+    file = StartRecordFile(tmp_path, "c")
+    file.record = RECORD
+    first = asyncio.create_task(file.save())
+    await eventually(lambda: texts)
+    starts = asyncio.gather(file.save_start(KEY, TICK_MS - 1), file.save_start(KEY, TICK_MS))
+    await eventually(lambda: file.record.last_start_ms[KEY] == TICK_MS)
+    may_finish.set()
+    assert [await first, *await starts] == [True] * 3
+    assert [str(TICK_MS) in text for text in texts] == [False, True]
+
+
+def test_saved_clock_step_of_unknown_size_counts_as_large() -> None:
+    """Version 0.3 saved only the time of a step."""
+    document = encode_record(StartRecord(clock_stepped_ms=TICK_MS))
+    assert decode_record(document).large_step_ms is None
+    del document["large_step_ms"]
+    assert decode_record(document).large_step_ms == TICK_MS

@@ -1,0 +1,178 @@
+"""A node's cron state follows from its inventory and cron's calls, and unknown is never evidence."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.base.durations import SECOND_NS
+from leader.jobs.claims.tick_claim import JobClaimRequest
+from leader.jobs.cron_failover.detector import CronReadinessDetector, SavedCronObservations
+from leader.jobs.cron_failover.waiting_calls import CallAnnouncement, WaitingCall
+from leader.model.cron_readiness import CronReadiness
+from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
+
+START_MS = 1_800_000_000_000
+LINE = GuardedCrontabLine("job")
+IS_LEADER = replace(LINE, guard=CronGuardCommand.IS_LEADER)
+
+
+def node(*lines: GuardedCrontabLine, running: bool | None = True, **inventory: object) -> NodeCronSnapshot:
+    """Return a node with these lines."""
+    return NodeCronSnapshot("a", NodeCronStatus(cron_running=running), CrontabInventory(lines, **inventory))
+
+
+READY = node(LINE)
+CALLER = replace(READY, node="b")
+
+
+def call(detector: CronReadinessDetector, job: str, second: int, *, leads: bool = False) -> None:
+    """Record a call on this node that ends at once."""
+    request = JobClaimRequest(job, "nonce", "a", "default", START_MS + second * 1000, 45_000, 0)
+    detector.on_call(request, second * SECOND_NS, leads=leads)
+    detector.calls.on_decision(request, None)
+
+
+def announce(detector: CronReadinessDetector, waiting: WaitingCall, second: int) -> bool:
+    """Pass on a waiting call of b, and return whether it was stored."""
+    announcement = CallAnnouncement("b", "default", (waiting,))
+    return detector.on_announcement(announcement, CALLER, second * SECOND_NS, START_MS + second * 1000)
+
+
+def observe(
+    detector: CronReadinessDetector, first_s: int, last_s: int, facts: NodeCronSnapshot = READY
+) -> CronReadiness:
+    """Observe every second and return the last state. A line is due at 60 s."""
+    return [detector.observe(facts, s * SECOND_NS, START_MS + s * 1000) for s in range(first_s, last_s + 1)][
+        -1
+    ]
+
+
+@pytest.fixture
+def detector() -> CronReadinessDetector:
+    """Return the detector of an agent that has just started."""
+    return CronReadinessDetector("default", "a", SavedCronObservations(), 0, START_MS)
+
+
+@pytest.mark.parametrize(
+    ("facts", "state"),
+    [
+        (READY, CronReadiness.SILENT),
+        (node(IS_LEADER), CronReadiness.READY),
+        (node(replace(LINE, is_predictable=False)), CronReadiness.READY),
+        (node(LINE, scan_errors=(CrontabIssue("unreadable"),)), CronReadiness.SILENT),
+        (node(LINE, scan_errors=(CrontabIssue("scan-failed"),)), CronReadiness.READY),
+        (node(LINE, running=False), CronReadiness.NO_DAEMON),
+        (node(replace(LINE, may_claim=False)), CronReadiness.NO_LINES),
+        (node(replace(LINE, election="other")), CronReadiness.NO_LINES),
+        (node(LINE, running=None), CronReadiness.SILENT),
+        (node(IS_LEADER, running=None), CronReadiness.UNKNOWN),
+        (node(running=False, scan_errors=(CrontabIssue("unreadable"),)), CronReadiness.UNKNOWN),
+        (NodeCronSnapshot("a"), CronReadiness.UNKNOWN),
+    ],
+)
+def test_cron_readiness_without_any_call_follows_inventory_and_daemon(
+    detector: CronReadinessDetector, facts: NodeCronSnapshot, state: CronReadiness
+) -> None:
+    """Only a line that was surely due makes a missing call evidence."""
+    assert observe(detector, 1, 80, facts) is state
+
+
+def test_follower_cron_is_silent_until_a_minute_after_its_next_call(detector: CronReadinessDetector) -> None:
+    """A timer's call does not show that cron works again. Without a waiting call, there is no successor."""
+    assert observe(detector, 1, 74) is CronReadiness.READY
+    assert detector.next_check_at(74 * SECOND_NS, START_MS + 74_000) == 75 * SECOND_NS
+    assert (observe(detector, 75, 120), detector.callers) == (CronReadiness.SILENT, set())
+    call(detector, "timer", 121)
+    assert observe(detector, 121, 180) is CronReadiness.SILENT
+    call(detector, "job", 181)
+    assert observe(detector, 181, 240) is CronReadiness.SILENT
+    assert observe(detector, 241, 241) is CronReadiness.READY
+
+
+def test_waiting_call_counts_after_a_cron_restart(detector: CronReadinessDetector) -> None:
+    """The restart skipped the minute here, and the caller can still start the run."""
+    observe(detector, 1, 61)
+    detector.on_cron_restarted(START_MS + 62_000)
+    observe(detector, 62, 72)
+    assert announce(detector, WaitingCall("job", START_MS + 61_000), 72)
+    assert observe(detector, 73, 75) is CronReadiness.READY
+    assert detector.next_check_at(75 * SECOND_NS, START_MS + 75_000) == 76 * SECOND_NS
+    assert (observe(detector, 76, 76), detector.callers) == (CronReadiness.SILENT, {"b"})
+
+
+def test_next_check_follows_the_earliest_of_several_waiting_calls(detector: CronReadinessDetector) -> None:
+    """A later caller must not delay the hand-over, or the first one may stop waiting before it."""
+    observe(detector, 1, 61)
+    detector.on_cron_restarted(START_MS + 62_000)
+    observe(detector, 62, 72)
+    later = CallAnnouncement("c", "default", (WaitingCall("job", START_MS + 64_000),))
+    assert detector.on_announcement(later, replace(READY, node="c"), 72 * SECOND_NS, START_MS + 72_000)
+    assert announce(detector, WaitingCall("job", START_MS + 61_000), 72)
+    assert observe(detector, 73, 75) is CronReadiness.READY
+    assert detector.next_check_at(75 * SECOND_NS, START_MS + 75_000) == 76 * SECOND_NS
+    assert (observe(detector, 76, 76), detector.callers) == (CronReadiness.SILENT, {"b", "c"})
+
+
+def test_forged_calls_are_not_stored(detector: CronReadinessDetector) -> None:
+    """They name other times, unknown jobs or shared runs that never happened. A repetition adds nothing."""
+    observe(detector, 1, 72)
+    forged = [WaitingCall("job", START_MS + minute * 60_000) for minute in (-5, 0, 3, 10_000)]
+    forged += [WaitingCall("unknown", START_MS + 61_000, shared_ms) for shared_ms in (0, START_MS)]
+    assert not any(announce(detector, waiting, 72) for waiting in forged)
+    assert [announce(detector, WaitingCall("job", START_MS + 61_000), 72) for _ in range(2)] == [True, False]
+
+
+def test_waiting_call_does_not_count_in_the_minute_of_an_agent_stall(detector: CronReadinessDetector) -> None:
+    """Cron's call may be waiting in the socket."""
+    observe(detector, 1, 59)
+    announce(detector, WaitingCall("job", START_MS + 61_000), 80)
+    assert observe(detector, 80, 90) is CronReadiness.READY
+
+
+def test_silent_cron_state_expires_after_an_hour(detector: CronReadinessDetector) -> None:
+    """No further call is expected in that hour."""
+    observe(detector, 1, 75)
+    assert observe(detector, 3674, 3674, node(IS_LEADER)) is CronReadiness.SILENT
+    assert observe(detector, 3675, 3675, node(IS_LEADER)) is CronReadiness.READY
+
+
+def test_starting_or_stalled_agent_does_not_mark_cron_silent(detector: CronReadinessDetector) -> None:
+    """It could not have received the call."""
+    assert observe(detector, 62, 119) is CronReadiness.READY
+    assert observe(detector, 134, 150) is CronReadiness.READY
+
+
+def test_cron_restart_or_clock_step_does_not_mark_cron_silent(detector: CronReadinessDetector) -> None:
+    """Cron skips the minute in both cases."""
+    observe(detector, 1, 61)
+    detector.on_cron_restarted(START_MS + 62_000)
+    assert observe(detector, 62, 100) is CronReadiness.READY
+    assert detector.observe(READY, 101 * SECOND_NS, START_MS + 136_000) is CronReadiness.READY
+
+
+def test_line_skipped_while_still_running_does_not_mark_cron_silent(detector: CronReadinessDetector) -> None:
+    """The run may have ended between the due time and the check."""
+    detector.on_jobs_running(["job"], 58 * SECOND_NS)
+    assert observe(detector, 1, 80, node(LINE, skips_running_lines=True)) is CronReadiness.READY
+
+
+def test_external_jobs_are_those_never_in_the_inventory(detector: CronReadinessDetector) -> None:
+    """A line that is scanned after its call, or removed before it, is not external."""
+    call(detector, "job", 0, leads=True)
+    observe(detector, 1, 1)
+    observe(detector, 2, 2, node())
+    call(detector, "job", 2, leads=True)
+    call(detector, "on-a-follower", 2)
+    call(detector, "timer", 2, leads=True)
+    assert list(detector.evidence.external_jobs) == ["timer"]
+
+
+def test_follower_announces_only_jobs_that_the_leader_lacks(detector: CronReadinessDetector) -> None:
+    """So a cluster with equal crontabs sends no messages while its crons work."""
+    call(detector, "job", 1)
+    assert detector.take_announcement(READY, 2 * SECOND_NS, START_MS + 2000) is None
+    call(detector, "timer", 3)
+    announcement = detector.take_announcement(READY, 4 * SECOND_NS, START_MS + 4000)
+    assert announcement == CallAnnouncement("a", "default", (), ("timer",))
+    assert not detector.calls.has_unannounced_calls

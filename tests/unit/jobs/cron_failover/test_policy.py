@@ -1,0 +1,167 @@
+"""The timing and ranking rules for leadership that follows cron. The simulation covers the blockers."""
+
+import pytest
+
+from leader.base.durations import SECOND_NS
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import CandidateNode
+from leader.election.rules.successors import PreemptionPolicy, SuccessorSelector
+from leader.jobs.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved
+from leader.model.cron_readiness import (
+    CronHandoverBlock,
+    CronHandoverBlockReason,
+    CronReadiness,
+    CronReadinessReport,
+    describe_cron_faults,
+    mentions_cron_fault,
+)
+
+LEASE_NS = 10 * SECOND_NS
+READY, LAST = (
+    CronReadinessReport(CronReadiness.READY),
+    CronReadinessReport(CronReadiness.NO_LINES, ranks_last=True),
+)
+
+
+def candidate(node: str, cron: CronReadinessReport | None, now: int, priority: int = 100) -> CandidateNode:
+    """Return a live candidate."""
+    return CandidateNode(node, priority, contends=True, sees_majority=True, seen_at=now, policy_report=cron)
+
+
+def handover_s(
+    policy: CronHandoverPolicy,
+    state: CronReadiness,
+    seconds: range,
+    other: CronReadinessReport | None = READY,
+    led_since_s: int = 0,
+) -> int | None:
+    """Lead in this state beside one other node, and return the second of the hand-over."""
+    for second in seconds:
+        now = second * SECOND_NS
+        policy.update_candidates((candidate("b", other, now),), now)
+        policy.observe(CronReadinessObserved(state, callers=frozenset("b")), 1, now)
+        if policy.begin_handover(1, led_since_s * SECOND_NS, now):
+            return second
+    return None
+
+
+@pytest.fixture
+def policy() -> CronHandoverPolicy:
+    """Return the policy of an agent that has just started."""
+    return CronHandoverPolicy("default", "a", LEASE_NS)
+
+
+@pytest.mark.parametrize(("between", "expected_s"), [(CronReadiness.UNKNOWN, 49), (CronReadiness.READY, 55)])
+def test_only_cron_recovery_restarts_the_grace_period(
+    policy: CronHandoverPolicy, between: CronReadiness, expected_s: int
+) -> None:
+    """Otherwise frequent edits of any crontab would prevent the hand-over."""
+    assert handover_s(policy, CronReadiness.READY, range(40)) is None
+    assert handover_s(policy, CronReadiness.NO_LINES, range(40, 45)) is None
+    assert handover_s(policy, between, range(45, 46)) is None
+    assert handover_s(policy, CronReadiness.NO_LINES, range(46, 99)) == expected_s
+
+
+def test_successor_that_does_not_take_over_causes_a_backoff(policy: CronHandoverPolicy) -> None:
+    """The leader wins the election again, and then waits twice as long."""
+    assert handover_s(policy, CronReadiness.NO_DAEMON, range(99)) == 30
+    policy.successors.evaluate_attempt(LeaseHolder("a", "", 2), 32 * SECOND_NS)
+    assert handover_s(policy, CronReadiness.NO_DAEMON, range(32, 200), led_since_s=32) == 92
+
+
+def test_another_nodes_handover_for_silent_cron_delays_the_next(policy: CronHandoverPolicy) -> None:
+    """The limit holds even if that node stops publishing it."""
+    handover_s(
+        policy, CronReadiness.READY, range(1), CronReadinessReport(CronReadiness.SILENT, silent_term=7)
+    )
+    assert handover_s(policy, CronReadiness.SILENT, range(1, 700)) == 600
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "expected"),
+    [
+        (CronReadiness.NO_LINES, READY, True),
+        (CronReadiness.NO_LINES, CronReadinessReport(CronReadiness.SILENT), True),
+        (CronReadiness.NO_DAEMON, None, True),
+        (CronReadiness.NO_LINES, None, False),
+        (CronReadiness.NO_LINES, CronReadinessReport(), False),
+        (CronReadiness.NO_DAEMON, CronReadinessReport(CronReadiness.NO_DAEMON), False),
+        (CronReadiness.UNKNOWN, READY, False),
+    ],
+)
+def test_node_with_cron_fault_ranks_last_only_if_a_better_node_exists(
+    policy: CronHandoverPolicy, own: CronReadiness, other: CronReadinessReport | None, *, expected: bool
+) -> None:
+    """Without evidence of cron jobs, priorities decide as before."""
+    handover_s(policy, own, range(1), other)
+    assert policy.ranks_last(0) is expected
+
+
+def test_node_keeps_ranking_last_while_the_only_crontab_is_replaced(policy: CronHandoverPolicy) -> None:
+    """A short `preempt_delay` would otherwise move the leadership."""
+    handover_s(policy, CronReadiness.NO_LINES, range(1))
+    handover_s(policy, CronReadiness.NO_LINES, range(1, 10), CronReadinessReport(CronReadiness.NO_LINES))
+    assert policy.ranks_last(10 * SECOND_NS)
+
+
+def test_restarted_node_ranks_last_until_its_first_crontab_scan(policy: CronHandoverPolicy) -> None:
+    """If its state remains unknown, it ranks as ready after a minute."""
+    handover_s(policy, CronReadiness.NO_LINES, range(1))
+    restarted = CronHandoverPolicy("default", "a", LEASE_NS)
+    restarted.memory = policy.memory
+    assert [restarted.ranks_last(s * SECOND_NS) for s in (29, 60)] == [True, False]
+
+
+def test_preemption_waits_for_a_new_registration_of_the_previous_leader() -> None:
+    """The old one still says that its cron is ready."""
+    preemption, previous = PreemptionPolicy("default", 50, 1000, LEASE_NS), [candidate("a", READY, 0)]
+    preemption.update_candidates(previous, 0)
+    assert preemption.choose(previous, SECOND_NS, 5 * SECOND_NS) is None
+
+
+def test_successors_cron_fault_is_known_before_it_ranks_itself_last(policy: CronHandoverPolicy) -> None:
+    """A step-down warns of it, but not in an election without cron jobs."""
+    for own, expected in ((CronReadiness.NO_LINES, None), (CronReadiness.READY, CronReadiness.NO_LINES)):
+        handover_s(policy, own, range(1), CronReadinessReport(CronReadiness.NO_LINES))
+        assert policy.fault_of("b") is expected
+
+
+def test_restarted_ready_node_is_preferred_to_successor_without_jobs() -> None:
+    """During a quorum change, the leader waits for it."""
+    nodes = candidate("b", LAST, LEASE_NS, 900), candidate("c", READY, LEASE_NS)
+    selector = SuccessorSelector(
+        "default", "a", nodes, {("b", ""): 0, ("c", ""): LEASE_NS}, LEASE_NS, LEASE_NS
+    )
+    assert (selector.best().node, selector.ready(LEASE_NS)) == ("c", [])
+
+
+def test_cron_fault_summary_covers_only_elections_with_cron_jobs() -> None:
+    """One election's name may be a prefix of another's."""
+    summary = describe_cron_faults(
+        "a", {"reports": LAST, "report": CronReadinessReport(CronReadiness.NO_LINES)}
+    )
+    assert [e for e in ("report", "reports") if mentions_cron_fault(summary, "a", e)] == ["reports"]
+
+
+@pytest.mark.parametrize("state", [CronReadiness.READY, CronReadiness.NO_DAEMON])
+def test_block_names_the_jobs_that_the_successor_has_never_called(
+    policy: CronHandoverPolicy, state: CronReadiness
+) -> None:
+    """It is known before cron fails, and published afterwards."""
+    handover_s(policy, CronReadiness.READY, range(40))
+    jobs = {"shared": ("b",), "sync": ("gone",), "backup": ()}
+    policy.observe(CronReadinessObserved(state, external_jobs=jobs), 1, 30 * SECOND_NS)
+    block = policy.handover_block(1, 0, 40 * SECOND_NS)
+    assert block == CronHandoverBlock(CronHandoverBlockReason.EXTERNAL_JOBS, ("backup", "sync"))
+    summary = describe_cron_faults("a", {"default": policy.report(1, 0, 40 * SECOND_NS)})
+    assert summary.endswith("(backup, sync)") is state.is_fault
+
+
+@pytest.mark.parametrize(("callers", "reason"), [((), CronHandoverBlockReason.NO_SUCCESSOR), (("b",), None)])
+def test_without_a_scan_a_node_that_calls_the_jobs_is_the_expected_successor(
+    policy: CronHandoverPolicy, callers: tuple[str, ...], reason: CronHandoverBlockReason | None
+) -> None:
+    """No node is known to be ready if cron runs in another container."""
+    handover_s(policy, CronReadiness.UNKNOWN, range(1), CronReadinessReport())
+    policy.observe(CronReadinessObserved(CronReadiness.UNKNOWN, external_jobs={"sync": callers}), 1, 0)
+    assert policy.handover_block(1, 0, 0) == (reason and CronHandoverBlock(reason))

@@ -1,0 +1,45 @@
+"""The lines that belong to a job: its command, and the launcher of its late runs."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.jobs.crontab.job_lines import read_commands
+from leader.model.job_status import JobStatus
+from tests.support.inventories import CrontabTree
+from tests.support.node import PROJECT
+from tests.unit.display.job_examples import JOBS, LINE
+from tests.unit.jobs.crontab.test_scanner import SHELL, SPOOL, scan
+
+
+@pytest.mark.parametrize(("schedule", "expected"), [("0 2 * * *", ["backup --all"]), ("0 3 * * *", [])])
+def test_command_is_shown_only_while_its_line_has_the_reported_schedule(
+    tmp_path, monkeypatch, schedule, expected
+):
+    """After an edit, the line with that number may belong to another job."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    CrontabTree(tmp_path).write(f"{schedule} root backup --all\n", LINE.file)
+    job = JobStatus("backup", lines=(replace(LINE, number=1, schedule="0 2 * * *"),))
+    assert list(read_commands(replace(JOBS, jobs=(job,))).values()) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "name", "has_launcher"),
+    [
+        ((PROJECT / "packaging/cron/leader-catch-up").read_text(), "/etc/cron.d/leader-catch-up", True),
+        ("* * * * * leader job catch-up\n", f"{SPOOL}/daemon", True),
+        ("* * * * * bin leader job catch-up\n", "/etc/cron.d/other", False),
+        ("0 * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
+        ("#* * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
+        ("* * * * * root leader job catch-up\n", "/etc/cron.d/other.dpkg-old", False),
+        (f"{SHELL}* * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
+    ],
+    ids=["package", "own user", "other user", "hourly", "comment", "ignored file", "guarded"],
+)
+def test_scanner_finds_a_launcher_only_if_cron_runs_it_for_that_line(tmp_path, text, name, has_launcher):
+    """The line belongs to the user daemon."""
+    tree = CrontabTree(tmp_path)
+    tree.write("0 0 * * * daemon leader once backup --catch-up 6h -- job >> log 2>&1\n")
+    tree.write(text, name)
+    (line,) = (line for line in scan(tree).lines if line.job == "backup")
+    assert (line.can_start_late, line.has_launcher) == (True, has_launcher)

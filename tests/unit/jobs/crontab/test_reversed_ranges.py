@@ -1,0 +1,70 @@
+"""Ranges such as `sat-sun` and `22-2`: what the doctor says, and which runs the agent expects."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.base.durations import DAY_MS
+from leader.doctor import FindingSeverity
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, LEADER_CRON, parse_schedule
+from tests.support.inventories import CrontabTree
+from tests.unit.doctor.test_dialect_rules import GUARDED, findings
+from tests.unit.jobs.crontab.test_scanner import scan
+
+CURRENT_CRONIE = replace(CRONIE, has_strict_fields=True)
+CRITICAL, WARNING = FindingSeverity.CRITICAL, FindingSeverity.WARNING
+SUNDAY_MS = 3 * DAY_MS
+"""The start of 4 January 1970."""
+
+
+@pytest.mark.parametrize("cron", [CURRENT_CRONIE, DEBIAN], ids=["cronie", "debian"])
+@pytest.mark.parametrize(
+    ("schedule", "severity", "advice"),
+    [
+        ("0 6 * * sat-sun", CRITICAL, "sat-sun as 6-7"),
+        ("0 6 * * MON-SUN", CRITICAL, "MON-SUN as 1-7"),
+        ("0 6 * * 6-0", CRITICAL, "6-0 as 6-7"),
+        ("0 6 * * fri-sun/2", CRITICAL, "fri-sun/2 as 5-7/2"),
+        ("0 6 * * fri-mon", CRITICAL, "lower value of fri-mon"),
+        ("0 5-0 * * *", CRITICAL, "lower value of 5-0"),
+        ("0 6 20-10 * sat-sun", CRITICAL, "sat-sun as 6-7"),
+        ("0 6 * * wed,sat-sun", WARNING, "sat-sun as 6-7"),
+        ("0 6 15 * sat-sun", WARNING, "sat-sun as 6-7"),
+        ("0 5,22-2 * * *", WARNING, "lower value of 22-2"),
+    ],
+)
+def test_empty_range_is_reported_with_its_repair(cron, schedule, severity, advice):
+    """It is critical if the schedule has no other time."""
+    (finding,) = findings(f"{schedule} root {GUARDED}\n", cron)
+    assert finding.severity is severity
+    assert advice in finding.remedy
+
+
+@pytest.mark.parametrize(
+    ("cron", "days"),
+    [(CURRENT_CRONIE, "6-7"), (DEBIAN, "sat-7"), (BUSYBOX, "sat-sun"), (LEADER_CRON, "sat-sun")],
+    ids=["cronie", "debian", "busybox", "leader cron"],
+)
+def test_working_weekend_range_is_not_reported(cron, days):
+    """BusyBox and `leader cron` run `sat-sun`."""
+    assert parse_schedule(f"0 6 * * {days}", cron).days_of_week == {6, 0}
+    assert findings(f"0 6 * * {days} {GUARDED}\n", cron, "stdin") == []
+
+
+def test_day_zero_on_busybox_is_reported_as_never_due():
+    """This schedule is empty without a reversed range."""
+    (finding,) = findings(f"0 6 0 * * {GUARDED}\n", BUSYBOX, "stdin")
+    assert (finding.code, "1 to 31" in finding.remedy) == ("crontab-never", True)
+
+
+@pytest.mark.parametrize(("days", "due_days"), [("sat-sun", []), ("wed,sat-sun", [3]), ("6-7", [0, 6])])
+def test_no_run_is_missed_or_started_late_on_a_day_that_cronie_skips(tmp_path, days, due_days):
+    """Missed runs and late starts need a due time. A line without any raises the alert for its finding."""
+    tree = CrontabTree(tmp_path)
+    tree.write(f"0 6 * * {days} root leader once report --catch-up 6h -- job\n")
+    inventory = scan(tree, CURRENT_CRONIE)
+    (line,) = inventory.lines
+    due_times = line.due_times(SUNDAY_MS, SUNDAY_MS + 7 * DAY_MS)
+    assert [(at_ms - SUNDAY_MS) // DAY_MS for at_ms in due_times] == due_days
+    assert line.can_start_late == bool(due_days)
+    assert ("crontab-never" in {finding.code for finding in inventory.findings}) == (not due_days)

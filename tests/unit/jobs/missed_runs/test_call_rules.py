@@ -1,0 +1,214 @@
+"""A miss counts only if the cluster confirms it, and its alert says only what is known."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.base.durations import HOUR_MS, MINUTE_MS
+from leader.base.steps import run_at_once
+from leader.jobs.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
+from leader.jobs.missed_runs.schedule_check import DRIFT_PERIOD_MS
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import RunRecord, RunState
+from leader.model.schedule import TimeZone
+from leader.problems.problem_rules import find_problems
+from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
+from tests.unit.alerts.test_engine import NIGHT, SYNC, sent
+
+EMPTY, NOW_MS = JobHistory(("pay", "default")), START_MS + HOUR_MS
+
+
+def miss_at(tick_ms: int, job: str = "pay", leader: str = "a") -> UnconfirmedMiss:
+    """Build a miss on the follower b."""
+    run = RunRecord(job, "miss", RunState.MISSED, "b", "default", 0, tick_ms)
+    return UnconfirmedMiss(run, DEFAULT_GAP_MS, leader)
+
+
+def history_of(minutes: range | list[int], state: str = "done") -> JobHistory:
+    """Build a history with a run in each of these minutes."""
+    history = EMPTY
+    for at_ms in (START_MS + minute * MINUTE_MS for minute in minutes):
+        run = JobHistoryEntry(f"n{at_ms}", state, "a", 1, at_ms, at_ms, gap_ms=DEFAULT_GAP_MS)
+        history = history.with_skip(run) if state == "skipped" else history.with_runs([run])
+    return history
+
+
+@pytest.mark.parametrize(
+    ("history", "is_missed"),
+    [
+        pytest.param(EMPTY, True, id="first run"),
+        pytest.param(history_of([*range(-20, 0), *range(1, 10)]), True, id="covered"),
+        pytest.param(history_of([0], "missed"), True, id="reported by another node"),
+        pytest.param(history_of(range(100, 120)), True, id="runs from a clock that was ahead"),
+        pytest.param(history_of([0]), False, id="started"),
+        pytest.param(history_of([0], "skipped"), False, id="skipped"),
+        pytest.param(history_of(range(11)), False, id="start was trimmed"),
+        pytest.param(history_of(range(11), "skipped"), False, id="skip was trimmed"),
+        pytest.param(history_of([-2, -1, *range(4, 14)]), False, id="older leader's runs were never seen"),
+    ],
+)
+def test_miss_needs_a_history_that_covers_its_time_and_has_no_start(
+    history: JobHistory, *, is_missed: bool
+) -> None:
+    """The follower's call comes slightly after the leader's."""
+    assert bool(check_history(miss_at(START_MS + 20), history, None, NOW_MS)) == is_missed
+
+
+@pytest.mark.parametrize(("since_ms", "is_missed"), [(START_MS - 1, False), (START_MS + 1, True)])
+def test_run_of_disabled_job_is_not_missed(since_ms: int, *, is_missed: bool) -> None:
+    """A follower that is cut off does not learn of the disable."""
+    disable = JobDisableRecord(since_ms, None, "", "root", "a")
+    assert bool(check_history(miss_at(START_MS), EMPTY, disable, NOW_MS)) == is_missed
+
+
+@pytest.mark.parametrize(
+    ("leader", "in_crontab", "is_recorded"), [("a", True, False), ("a", False, True), ("", True, True)]
+)
+def test_miss_waits_for_unknown_crontabs_without_limit_only_if_the_leader_can_report_it(
+    leader: str, *, in_crontab: bool, is_recorded: bool
+) -> None:
+    """The history is trimmed meanwhile, which must not refute a miss that it has confirmed."""
+    miss = check_history(miss_at(START_MS, leader=leader), EMPTY, None, START_MS)
+    later = history_of(range(1, 15))
+    later = replace(later, runs=tuple(run._replace(in_crontab=in_crontab) for run in later.runs))
+    assert check_history(miss, later, None, NOW_MS) == miss
+    assert not is_confirmed(miss, later, START_MS + DRIFT_PERIOD_MS - 1)
+    assert is_confirmed(miss, later, NOW_MS) == is_recorded
+    assert is_confirmed(replace(miss, needs_crontab_check=False), later, START_MS)
+
+
+@pytest.mark.parametrize(
+    ("entry", "first_pass", "is_missed"),
+    [
+        (CronEntry("pay", daily_at=30), [-30], False),
+        (CronEntry("pay", daily_at=30), [], True),
+        (CronEntry("pay", every=30), [-30], True),
+    ],
+)
+def test_call_in_repeated_hour_is_not_missed_if_the_job_ran_in_the_first_pass(
+    entry: CronEntry, first_pass: list[int], *, is_missed: bool
+) -> None:
+    """The follower's cron was restarted. A line with wildcards is due in both passes."""
+    cluster = AlertCluster([entry], zone=TimeZone("Test", HOUR_MS, ((START_MS, 0),)))
+    nodes = cluster.state("b").inventories
+    miss = check_crontabs(miss_at(START_MS + 30 * MINUTE_MS + 1000), nodes)
+    assert bool(check_history(miss, history_of(first_pass), None, NOW_MS)) == is_missed
+
+
+@pytest.fixture
+def cluster() -> AlertCluster:
+    """Start at 00:03, with a job for every minute and one for 00:08."""
+    return AlertCluster([SYNC, NIGHT])
+
+
+def job_messages(cluster: AlertCluster) -> list[str]:
+    """Return the problems of jobs that the notifications have reported."""
+    entries = (entry for _, entry in cluster.messages if entry.reports_problem)
+    return [entry.alert.problem.message for entry in entries if entry.alert.problem.job]
+
+
+@pytest.mark.parametrize("minutes", [3, 13])
+def test_cut_off_follower_reports_no_job_as_missed_or_failing(cluster: AlertCluster, minutes: int) -> None:
+    """The leader starts every run, and a long one is active."""
+    cluster.record("long", "running", cluster.now_ms)
+    cluster.cut_off = "c"
+    cluster.run(minutes)
+    (outage,) = (problem for problem in find_problems(cluster.state("c")) if problem.kind == "no-majority")
+    assert outage.detail == f"this node saw no start of: {'night, ' * (minutes > 5)}sync"
+    cluster.cut_off = ""
+    cluster.run(5)
+    assert job_messages(cluster) == []
+    assert not any(job.failures for job in cluster.jobs.values())
+
+
+@pytest.mark.parametrize("names", ["a", "abc"])
+def test_call_without_majority_is_reported_when_the_majority_returns(names: str) -> None:
+    """The clock step makes the run not surely due, so only the call shows the miss."""
+    cluster = AlertCluster([NIGHT], names)
+    for machine in cluster.machines.values():
+        status = replace(machine.inventory.status, clock_stepped_ms=START_MS)
+        machine.inventory = replace(machine.inventory, status=status)
+    cluster.has_majority = False
+    cluster.run(30)
+    cluster.has_majority = True
+    cluster.run(4)
+    assert job_messages(cluster) == ["night was missed while no leader was known"]
+
+
+def test_alert_names_no_leader_for_the_time_in_which_its_sender_was_down(cluster: AlertCluster) -> None:
+    """The sender's history shows that a led throughout, although all machines were off."""
+    cluster.now_ms += 10 * MINUTE_MS
+    cluster.boot("abc")
+    cluster.run(6)
+    assert sorted(job_messages(cluster)) == ["night was missed", "sync was missed"]
+
+
+def test_alert_says_that_no_node_led_if_its_sender_observed_the_gap(cluster: AlertCluster) -> None:
+    """The gap is known only if this node saw both its start and its end."""
+    cluster.has_majority = False
+    cluster.run(6)
+    cluster.has_majority = True
+    cluster.run(1)
+    state = cluster.state("a")
+    current, previous = state.leaderships()
+    state = replace(state, leaderships=lambda: (current, replace(previous, gap_ms=6 * MINUTE_MS)))
+    assert "night was missed while no node led" in [problem.message for problem in find_problems(state)]
+
+
+def start_late(cluster: AlertCluster, tick_ms: int) -> None:
+    """Record a success that refutes the timer's miss at `tick_ms`."""
+    cluster.record("timer", "done", tick_ms + 20_000)
+
+
+def test_refuted_miss_withdraws_its_unsent_alert(cluster: AlertCluster) -> None:
+    """The next alert is again a first one, which waits a minute."""
+    for _ in range(2):
+        tick_ms = cluster.now_ms
+        cluster.record("timer", "missed", tick_ms)
+        assert sent(cluster, 1) == []
+        start_late(cluster, tick_ms)
+        assert sent(cluster, 5) == []
+    cluster.record("timer", "failed", cluster.now_ms)
+    assert sent(cluster, 3) == ["failed"]
+
+
+def test_refuted_miss_whose_alert_was_sent_gets_a_recovery(cluster: AlertCluster) -> None:
+    """Otherwise the last message would be wrong."""
+    tick_ms = cluster.now_ms
+    cluster.record("timer", "missed", tick_ms)
+    assert sent(cluster, 2) == ["missed"]
+    start_late(cluster, tick_ms)
+    assert sent(cluster, 5) == ["recovered"]
+
+
+def test_alert_that_is_withdrawn_during_its_delivery_gets_a_recovery(cluster: AlertCluster) -> None:
+    """The alert command was already running."""
+    tick_ms, cluster.is_receiver_up = cluster.now_ms, False
+    cluster.record("timer", "missed", tick_ms)
+    cluster.run(2)
+    engine = cluster.machines["a"].engine
+    (notification,) = run_at_once(engine.due(cluster.state("a"), "pager", HOUR_MS))
+    start_late(cluster, tick_ms)
+    cluster.run(1)
+    run_at_once(engine.record_delivery("pager", [notification], cluster.now_ms))
+    cluster.is_receiver_up = True
+    assert sent(cluster, 5) == ["recovered"]
+
+
+@pytest.mark.parametrize("was_reported", [False, True])
+def test_withdrawn_alert_neither_hides_nor_repeats_an_earlier_failure(
+    cluster: AlertCluster, *, was_reported: bool
+) -> None:
+    """The miss had replaced the failure in the job's alert."""
+    cluster.is_receiver_up = was_reported
+    for state in ("failed", "done"):
+        cluster.record("timer", state, cluster.now_ms)
+        cluster.run(3)
+    tick_ms, cluster.is_receiver_up = cluster.now_ms, False
+    cluster.record("timer", "missed", tick_ms)
+    cluster.run(1)
+    start_late(cluster, tick_ms)
+    cluster.is_receiver_up = True
+    assert [text.split()[0] for text in sent(cluster, 70)][:1] == ([] if was_reported else ["failed"])

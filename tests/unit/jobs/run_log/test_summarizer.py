@@ -1,0 +1,127 @@
+"""What the web page reads from the run log, with real files."""
+
+import asyncio
+from functools import partial
+
+import pytest
+
+from leader.base import clock
+from leader.base.durations import DAY_MS, HOUR_MS
+from leader.jobs.run_log import database, summarizer
+from leader.jobs.run_log.coverage import Period
+from leader.jobs.run_log.retention import mark_trimmed
+from leader.jobs.run_log.run_table import RunQuery
+from leader.model.day_summary import MAX_SLOT_MS, SlotMark, first_slot_ms
+from leader.model.job_history import JobHistoryEntry
+from tests.support.polling import eventually
+from tests.support.run_log import FakePubSubServer, log_nodes
+
+TIMEOUT_S = 60
+
+
+@pytest.fixture
+async def node(tmp_path, monkeypatch):
+    """Provide a node that summarizes its log, and check that it has sent its peer nothing."""
+    monkeypatch.setattr(database, "TIMEOUT_S", TIMEOUT_S)
+    server = FakePubSubServer()
+    async with log_nodes(tmp_path, server) as (node, _):
+        task = asyncio.create_task(node.service.summarizer.run())
+        yield node
+        assert task.cancel()
+    assert server.messages == []
+
+
+def record(node, hours_ago: int, state: str = "done", duration_ms: int = 5000) -> int:
+    """Add a run of the job `pay` in the middle of a slot, and return its time."""
+    at_ms = (clock.wall_ms() - hours_ago * HOUR_MS) // MAX_SLOT_MS * MAX_SLOT_MS + MAX_SLOT_MS // 2
+    node.record("pay", JobHistoryEntry(f"{state}{hours_ago}", state, "a", 1, at_ms, at_ms, duration_ms))
+    return at_ms
+
+
+async def marks_at(node, *times_ms: int) -> list[str]:
+    """Return the job's marks at these times."""
+    day = await node.service.summarizer.get(TIMEOUT_S)
+    return [
+        SlotMark(day.marks["pay:default"][(ms - first_slot_ms(day.now_ms, day.slot_ms)) // day.slot_ms]).name
+        for ms in times_ms
+    ]
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+async def test_visitor_sees_all_runs_and_causes_no_write(node, tmp_path, *, is_written):
+    """The worst run of a slot counts. The history has dropped the first ones."""
+    times = [
+        record(node, 22, "failed"),
+        record(node, 22),
+        record(node, 21, "missed"),
+        record(node, 20, "skipped"),
+    ]
+    times += [record(node, 19, duration_ms=11_000), *(record(node, hours) for hours in range(18, 0, -1))]
+    if is_written:
+        await node.recorder.flush()
+    files = {path: path.read_bytes() for path in tmp_path.iterdir()}
+    assert await marks_at(node, times[0], *times[2:]) == [
+        "FAILED",
+        "MISSED",
+        "NO_RESULT",
+        "SLOW",
+        *["DONE"] * 18,
+    ]
+    listing = await node.service.list_for_page("pay", TIMEOUT_S)
+    assert {path: path.read_bytes() for path in tmp_path.iterdir()} == files
+    assert len(listing.runs) == len(times)
+    assert listing.runs == (await node.service.list_runs(RunQuery("pay"))).runs
+
+
+@pytest.mark.parametrize(
+    ("usual_ms", "today_ms", "mark"),
+    [(60_000, 130_000, "SLOW"), (60_000, 110_000, "DONE"), (50, 900, "DONE")],
+)
+async def test_nightly_run_is_compared_with_earlier_nights(node, usual_ms, today_ms, mark):
+    """A short job may take many times as long without being slow."""
+    for days in (3, 2, 1):
+        record(node, 24 * days + 2, duration_ms=usual_ms)
+    assert await marks_at(node, record(node, 2, duration_ms=today_ms)) == [mark]
+
+
+async def test_summary_has_the_days_gaps_and_trims(node):
+    """The time since the last write is no gap."""
+    at_ms, now_ms = record(node, 5), clock.wall_ms()
+    await node.recorder.add_copied([], [Period(now_ms - 2 * DAY_MS, at_ms), Period(at_ms + HOUR_MS, now_ms)])
+    await node.recorder.read(partial(mark_trimmed, job="pay:default", tick_ms=at_ms, is_failure=False))
+    day = await node.service.summarizer.get(TIMEOUT_S)
+    assert [(gap.since_ms, gap.until_ms) for gap in day.gaps] == [(at_ms, at_ms + HOUR_MS)]
+    assert day.trimmed_ms == {"pay:default": at_ms}
+
+
+async def test_visitors_share_one_summary_even_if_the_first_has_left(node):
+    """A new run does not renew it."""
+    get = node.service.summarizer.get
+    assert await get(0) is None
+    first, *others = await asyncio.gather(*(get(TIMEOUT_S) for _ in range(5)))
+    record(node, 1)
+    assert first is not None
+    assert all(day is first for day in (*others, await get(TIMEOUT_S)))
+
+
+async def test_summary_is_absent_after_a_fault_of_the_file_and_then_renewed(node, monkeypatch):
+    """The file is deleted."""
+    monkeypatch.setattr(summarizer, "MAX_AGE_S", 0.01)
+    node.recorder.database.path.unlink()
+    assert await node.service.summarizer.get(TIMEOUT_S) is None
+    at_ms = record(node, 1)
+    await node.recorder.flush()
+    await eventually(lambda: not node.service.summarizer._is_current.is_set())
+    assert await marks_at(node, at_ms) == ["DONE"]
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+@pytest.mark.parametrize(("hours", "minutes"), [(1, 1), (4, 3), (7, 5), (9, 15)])
+async def test_slots_are_the_shortest_that_reach_the_oldest_run(node, hours, minutes, *, is_written):
+    """That run is older than the log itself."""
+    await node.recorder.flush()
+    at_ms = record(node, hours)
+    if is_written:
+        await node.recorder.flush()
+    assert await marks_at(node, at_ms) == ["DONE"]
+    assert (await node.service.summarizer.get(TIMEOUT_S)).slot_ms == minutes * 60_000
