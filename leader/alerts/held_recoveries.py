@@ -1,12 +1,15 @@
 """The recoveries and late starts that wait for other jobs, so that one cause sends few messages.
 
-After a database is repaired, each of its jobs recovers only with its next run. The obvious rule is to resolve
-each alert at once, and to delay its notification. But an older agent would take that delay for a failed
-delivery, and send the recovery itself. So the alert stays open instead, which every release understands.
-If the job fails again meanwhile, the receiver needs no new alarm either.
+There are two such delays, and they work differently on purpose.
 
-A late start is an event, and has no open state. So `LateStartBatch` does delay its notification. An agent of
-0.7 then sends it as that release always has, and it still arrives only once.
+`HeldRecoveries` keeps an alert *open*. Say that a database is repaired at 03:00, and its three jobs recover
+with their runs of 03:01, 03:05 and 03:10. All three alerts are resolved at 03:10, and share one message.
+Resolving the first at 03:01 and only delaying its notification would not work: an older agent would take the
+delay for a failed delivery, and send the recovery itself. Every release understands an open alert. If the job
+fails again meanwhile, the receiver needs no new alarm either.
+
+`LateStartBatch` delays the *notification*, because a late start is an event and has no open state. An agent
+of 0.7 may then take it over and send it earlier, but it still arrives only once.
 """
 
 from collections.abc import Callable, Container, Mapping, Sequence
@@ -94,7 +97,7 @@ class LateStartBatch:
     the alarm about the others, which waits five minutes for their own late starts.
 
     So such news waits for any coming alarm, and for 15 minutes after the previous news.
-    An alarm takes it along at once. The times come from the shared alerts, so all senders agree.
+    An alarm includes the waiting news. The times come from the shared alerts, so all senders agree.
     """
 
     def __init__(
@@ -141,7 +144,9 @@ class LateStartBatch:
     def _must_wait(
         self, news: Sequence[Notification], expects_alarm: Callable[[], Steps[bool]]
     ) -> Steps[bool]:
-        # An outage's alarm usually has a frequent job that has recovered already. That delays nothing.
+        # A recovery that was sent with an alarm does not start the 15-minute pause. A late start always does.
+        # An outage's alarm usually includes a frequent job that has recovered already, and the first news
+        # of the other jobs should not wait because of that.
         sent_ms = max(self._late_starts_ms | (self._recoveries_ms - self._alarms_ms), default=0)
         # A run that was due after the last message belongs to another outage.
         if all(lost_run_ms(self._state, entry.alert.problem) < sent_ms for entry in news):

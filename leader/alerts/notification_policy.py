@@ -47,7 +47,24 @@ class AlertDeliveryRecord(NamedTuple):
 
 @immutable
 class Alert:
-    """An alert about one problem, with the last notification that each receiver got about it."""
+    """An alert about one problem, with the last notification that each receiver got about it.
+
+    Its state follows from the fields and the time. An alert usually passes through these, in order:
+
+    | state     | recognized by              | a receiver gets                | if the problem is found   |
+    | --------- | -------------------------- | ------------------------------ | ------------------------- |
+    | unsent    | `is_unsent`                | the alarm, with its batch      | it is updated             |
+    | announced | a delivery of this episode | hourly, news of a further run  | it is updated             |
+    | resolved  | `resolution`               | nothing yet                    | it reopens, in silence    |
+    | over      | `is_over`                  | the final notification         | a new episode begins      |
+    | closed    | `is_closed`                | nothing                        | a new episode begins      |
+
+    A resolved alert is over after a minute, or after an hour if it has recovered while `is_flapping`.
+
+    There are shortcuts. An event, such as a late start, is over at once. If a failed run's alert is resolved
+    while unsent, one message reports both (`is_healed`). `withdrawn` and `closed_silently` close an alert
+    without a final notification.
+    """
 
     problem: Problem
     raised_ms: int

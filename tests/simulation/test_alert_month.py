@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from leader.alerts import engine as alert_engine
-from leader.alerts import notification_policy
+from leader.alerts import notification_policy, timers
 from leader.base.durations import DAY_MS, HOUR_MS
 from leader.jobs.missed_runs import call_rules, schedule_check
 from leader.model.schedule import TimeZone
@@ -152,7 +152,7 @@ def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> No
         (schedule_check, "_is_accounted_for", lambda *_: False, False),
         (schedule_check, "_has_other_version_run", lambda *_: False, False),
         (schedule_check, "_has_other_version_run", lambda *_: True, True),
-        (alert_engine.AlertEngine, "_is_raised", lambda *_: True, False),
+        (timers.ProblemTimers, "has_passed_delay", lambda *_: True, False),
         (alert_engine, "overtaken_failure", lambda *_: None, True),
         (notification_policy.Alert, "reopened", lambda alert, *_: alert, True),
     ],

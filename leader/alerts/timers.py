@@ -1,0 +1,77 @@
+"""How long each problem has lasted, and whether that is long enough for an alert.
+
+The timers are in memory and count the machine's uptime, so a wrong clock changes no delay.
+"""
+
+from collections.abc import Iterable
+
+from leader.alerts.readiness import has_lasted, is_booting
+from leader.alerts.tables import AlertLookup
+from leader.problems.model import Problem
+
+LATE_START_MINUTES = 5
+"""How long the alert about a miss waits for the late start, if that may still come."""
+
+ProblemKey = tuple[str, ...]
+
+
+class ProblemTimers:
+    """One node's timers. Each maps a problem's key to the uptime at which its condition began.
+
+    A timer ends at the first check that does not find its condition.
+
+    They are separate because all failures of a job share one key. Say that a job has been failing since
+    01:00, and its run of 02:00 is missed. `detected` still says 01:00, and the alert is open. But the miss
+    must wait until 02:05 for a late start, and an interrupted run must wait a minute for its node.
+    """
+
+    def __init__(self, find_alert: AlertLookup) -> None:
+        self._find_alert = find_alert
+        self.detected: dict[ProblemKey, int] = {}
+        """The current problems."""
+        self.awaiting_late_start: dict[ProblemKey, int] = {}
+        """The lost runs that may still start late."""
+        self.interrupted: dict[ProblemKey, int] = {}
+        """The interrupted runs, even if a later run of the job has succeeded."""
+        self._second_starts: set[ProblemKey] = set()
+        """The jobs with an unreported second start. Their delay is one check, so they need no time."""
+        self._previous_interrupted = self.interrupted
+        self._previous_second_starts = self._second_starts
+
+    def begin_check(
+        self, detected: Iterable[ProblemKey], awaiting_late_start: Iterable[ProblemKey], uptime_ms: int
+    ) -> None:
+        """Start or continue the timers of these problems. An interruption must be noted again to go on."""
+        self.detected = {key: self.detected.get(key, uptime_ms) for key in detected}
+        self.awaiting_late_start = {
+            key: self.awaiting_late_start.get(key, uptime_ms) for key in awaiting_late_start
+        }
+        self._previous_interrupted, self.interrupted = self.interrupted, {}
+
+    def note_interruption(self, key: ProblemKey, began_ms: int) -> None:
+        """Continue the timer of an interrupted run, or start it at the uptime `began_ms`."""
+        self.interrupted[key] = self._previous_interrupted.get(key, began_ms)
+
+    def begin_second_starts(self) -> None:
+        """Begin a search for second starts."""
+        self._previous_second_starts, self._second_starts = self._second_starts, set()
+
+    def confirm_second_start(self, job: ProblemKey) -> bool:
+        """Note a job's second start, and return whether the previous search has found one too."""
+        self._second_starts.add(job)
+        return job in self._previous_second_starts
+
+    def has_passed_delay(self, problem: Problem, uptime_ms: int) -> bool:
+        """Return whether a problem has lasted long enough for an alert, or already has an open one."""
+        key, minutes = problem.key, problem.properties.delay_minutes or 0
+        # These two come first, so that the open alert of an earlier failure does not shorten their waits.
+        if key in self.awaiting_late_start:
+            return has_lasted(LATE_START_MINUTES, self.awaiting_late_start[key], uptime_ms)
+        if key in self.interrupted:
+            return has_lasted(minutes, self.interrupted[key], uptime_ms)
+        alert = self._find_alert(problem)
+        if alert is not None and not alert.is_closed and not problem.properties.is_event:
+            return True
+        if problem.properties.is_outage and is_booting(uptime_ms):
+            return False
+        return has_lasted(minutes, self.detected.get(key), uptime_ms)
