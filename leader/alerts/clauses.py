@@ -13,11 +13,12 @@ from leader.alerts.affected_nodes import departed_nodes, vanished_jobs
 from leader.alerts.current_facts import forecast_of
 from leader.alerts.notification_policy import Notification
 from leader.alerts.resolution import is_refuted_without_success
+from leader.base.plurals import list_names, names_are
 from leader.model.cluster_state import ClusterState
 from leader.model.job_status import LateRunOutcome
 from leader.problems.crontab_problems import describe_crontab_consequence
 from leader.problems.kinds import ProblemKind, ProblemVariant
-from leader.problems.model import AlertResolution, Problem, list_names, names_are
+from leader.problems.model import AlertResolution, Problem
 
 
 class Urgency(IntEnum):

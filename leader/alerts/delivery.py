@@ -11,8 +11,8 @@ from leader.alerts.messages import (
     describe_muted,
 )
 from leader.alerts.notification_policy import Notification, may_retry
+from leader.base.plurals import list_names
 from leader.base.sanitize import printable
-from leader.problems.model import list_names
 
 
 class DeliveryAttempts:

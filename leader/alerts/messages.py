@@ -7,11 +7,11 @@ from typing import NamedTuple
 from leader.alerts.notification_policy import Notification
 from leader.base import clock
 from leader.base.durations import format_duration
-from leader.base.plurals import format_count
+from leader.base.plurals import format_count, list_names
 from leader.base.sanitize import printable
 from leader.model.faults import FaultText
 from leader.problems.kinds import ProblemKind
-from leader.problems.model import AlertResolution, list_names
+from leader.problems.model import AlertResolution
 from leader.problems.outages import FORECAST_LABELS, Outage
 
 MAX_TEXT_BYTES = 100_000

@@ -1,4 +1,8 @@
-"""Counts in messages, with the noun and the verb in the right number."""
+"""Counts and lists of names in messages, with the noun and the verb in the right number."""
+
+from collections.abc import Sequence
+
+MAX_LISTED_NAMES = 3
 
 
 def format_count(count: int, noun: str) -> str:
@@ -9,3 +13,14 @@ def format_count(count: int, noun: str) -> str:
 def format_server_share(count: int, total: int, verb: str) -> str:
     """Format a clause such as "2 of 3 Redis servers respond" or "1 of 1 Redis server responds"."""
     return f"{count} of {format_count(total, 'Redis server')} {verb}{'s' if total == 1 else ''}"
+
+
+def list_names(names: Sequence[str]) -> str:
+    """Format names as a short list, such as "a, b, c and 2 more"."""
+    more = len(names) - MAX_LISTED_NAMES
+    return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")
+
+
+def names_are(names: Sequence[str]) -> str:
+    """Format names with their verb, such as "a is" or "a, b are"."""
+    return f"{list_names(names)} {'is' if len(names) == 1 else 'are'}"

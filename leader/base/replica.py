@@ -6,6 +6,7 @@ a signal, so these processes use real-time signals among themselves, which no pl
 
 import os
 import signal
+from functools import cache
 
 SCHEDULER_PID_VARIABLE = "LEADER_CRON_PID"
 
@@ -22,6 +23,10 @@ SCHEDULER_SIGNALS = frozenset({*STOP_SIGNALS, *RELOAD_SIGNALS, *FORWARDED_AS.val
 """Each process starts with these signals blocked, until it has installed its handlers."""
 
 
+@cache
 def is_replica_agent() -> bool:
-    """Return whether this process is the agent that `leader cron` has started."""
+    """Return whether this process is the agent that `leader cron` has started.
+
+    The first answer stays, although the parent changes if the scheduler dies.
+    """
     return os.environ.get(SCHEDULER_PID_VARIABLE) == str(os.getppid())

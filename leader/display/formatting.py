@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator
 
 from leader.base.durations import HOUR_MS, MINUTE_MS, SECOND_MS, format_duration
+from leader.base.plurals import list_names
 from leader.base.sanitize import printable
 from leader.base.snapshot import ElectionView
 from leader.display.table import EMPTY_VALUE, StyledText
-from leader.problems.model import list_names
 
 TENTHS_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS

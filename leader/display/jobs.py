@@ -6,6 +6,7 @@ Scripts read the piped tables by position, so new columns are only appended, and
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from leader.base.clock import utc_iso
+from leader.base.plurals import list_names, names_are
 from leader.base.setting_commands import add_job_user_command
 from leader.display.formatting import NOTE_STYLE, cell, format_age, short_duration
 from leader.display.job_list import (
@@ -24,7 +25,7 @@ from leader.jobs.crontab.command_labels import shorten_command
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.problems.kinds import ProblemKind
-from leader.problems.model import Problem, list_names, names_are
+from leader.problems.model import Problem
 from leader.problems.verdict import fold_lost_majority, fold_lost_runs
 
 CrontabCommands = Mapping[JobCrontabLineView, str]

@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 
 from leader.base.durations import format_duration
+from leader.base.plurals import list_names
 from leader.display.formatting import cell
 from leader.display.table import StyledText
 from leader.model.services import FAILING_MARK_MS, ServiceState, ServiceStatus
-from leader.problems.model import list_names
 
 
 def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> Iterator[StyledText]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from leader.base.plurals import format_server_share
+from leader.base.plurals import MAX_LISTED_NAMES, format_server_share, list_names
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeriodView, NodeView
 from leader.display.formatting import NOTE_STYLE, cell, election_suffix, format_age, whole_duration
 from leader.display.job_list import JobGroup, JobStatusPresenter
@@ -26,7 +26,6 @@ from leader.display.timeline import led_for_ms
 from leader.display.verdict import describe_problem, verdict_lines, verdict_messages
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import ProblemKind
-from leader.problems.model import MAX_LISTED_NAMES, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
 

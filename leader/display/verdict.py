@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from leader.base.durations import parse_duration_ms
-from leader.base.plurals import format_count
+from leader.base.plurals import MAX_LISTED_NAMES, format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
 from leader.display.formatting import (
@@ -22,7 +22,7 @@ from leader.display.formatting import (
 from leader.display.local_time import with_local_times
 from leader.display.table import StyledText
 from leader.problems.kinds import ProblemKind
-from leader.problems.model import MAX_LISTED_NAMES, Problem
+from leader.problems.model import Problem
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
 
 SEVERITY_COLOURS = {

@@ -13,6 +13,7 @@ from leader.api.job_settings import DEFAULT_SETTINGS, RERUN, SLOW_AFTER, JobSett
 from leader.base import clock
 from leader.base.durations import HOUR_MS, format_duration
 from leader.base.immutable import immutable
+from leader.base.plurals import list_names
 from leader.base.sanitize import printable
 from leader.doctor import DoctorFinding
 from leader.doctor.cron_problem import CRITICAL, WARNING
@@ -23,7 +24,6 @@ from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 from leader.jobs.crontab.time_zones import machine_zone, named_zone
 from leader.model.runs import JobKey
 from leader.model.schedule import MAX_SEARCH_MS, Schedule, TimeZone
-from leader.problems.model import list_names
 
 MAX_FINDINGS = 20
 """For each rule about parents. An unknown one or a cycle costs a search through all jobs."""

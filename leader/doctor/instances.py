@@ -17,8 +17,9 @@ from leader.base.plurals import format_server_share
 from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.probe import RedisProbeResult
+from leader.election.leadership_status import moved_server_remedy
 from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.election.rules.moved_server import may_have_moved, moved_server_remedy
+from leader.election.rules.moved_server import may_have_moved
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.reload_policy import restore_command
 from leader.problems.safeguard_rules import MAX_SAFE_LEASE_MS

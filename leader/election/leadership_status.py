@@ -11,7 +11,7 @@ from leader.base.snapshot import (
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
-from leader.election.rules.moved_server import MOVED_SERVER, moved_server_remedy
+from leader.election.rules.moved_server import MOVED_SERVER
 
 
 def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
@@ -77,3 +77,11 @@ def sees_majority(elector: Elector, now: Instant) -> bool:
 def last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
     """Return when this lease holder was last seen renewing its lease on any Redis server."""
     return max(w.unchanged_since for w in elector.election_state.trackers.values() if w.is_held_by(holder))
+
+
+def moved_server_remedy(cluster: str) -> str:
+    """Return the steps after a move. They need neither SSH nor a file, so they fit a container too."""
+    return (
+        "if the server's URL has changed, stop every node that has the old one, "
+        f"then run `DEL leader:{cluster}:configuration` on the server"
+    )

@@ -6,7 +6,6 @@ Shared by `leader run`, `once` and `fence`. See execvp(3) and the shell's exit c
 import _signal as signal  # type: ignore[import-not-found] # see options.py
 import errno
 import os
-import sys
 from _collections_abc import Mapping
 
 from leader.errors import UsageError, suppress
@@ -192,13 +191,3 @@ def callers_shell() -> str:
     """Return $SHELL if it is compatible with `/bin/sh`, else `/bin/sh`."""
     shell = os.environ.get("SHELL", "")
     return shell if shell.startswith("/") and shell.rpartition("/")[2] in SHELLS else SHELL
-
-
-def python_command() -> tuple[str, ...]:
-    """Return the interpreter, with the options that make a child import the same libraries as this process.
-
-    The working directory is never searched, since it may be an application's.
-    """
-    if sys.flags.isolated:
-        return sys.executable, "-I"
-    return (sys.executable, "-E", "-P") if sys.flags.ignore_environment else (sys.executable, "-P")

@@ -14,12 +14,12 @@ from collections.abc import Sequence
 from leader.base import clock
 from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_MS
 from leader.base.immutable import immutable
+from leader.base.plurals import list_names
 from leader.base.sanitize import printable
 from leader.jobs.crontab.daemon import CronJobProcess, running_cron_jobs
 from leader.jobs.crontab.guarded_lines import SHELLS
 from leader.model.handover import AFTER_DUE_MS
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
-from leader.problems.model import list_names
 
 MAX_JOB_AGE_MS = 24 * HOUR_MS
 """An older process is taken for a daemon, as in `leader is-leader && flock -n LOCK worker`."""

@@ -4,11 +4,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 
 from leader.base.immutable import immutable
+from leader.base.plurals import MAX_LISTED_NAMES
 from leader.election.driver import ElectionDriver
 from leader.election.shutdown import GuardOwner
 from leader.jobs.claims.coordinator import JobCoordinator
 from leader.model.services import ServiceReport
-from leader.problems.model import MAX_LISTED_NAMES
 
 
 @immutable

@@ -7,12 +7,12 @@ leads for only a moment after an outage cancels their late runs.
 from collections.abc import Iterable, Iterator, Mapping
 
 from leader.base.durations import MINUTE_MS
+from leader.base.plurals import list_names
 from leader.model.cluster_state import ClusterState
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import EVERY_MINUTE, Schedule
 from leader.problems.kinds import DOCTOR
-from leader.problems.model import list_names
 from leader.problems.safeguards import SafeguardReason, reason_on
 
 LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"

@@ -6,7 +6,7 @@ Nodes publish only a finding's code and location, because the doctor's own text 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from leader.base.plurals import format_count
+from leader.base.plurals import format_count, list_names
 from leader.base.setting_commands import observe_election_advice
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadiness
@@ -14,7 +14,7 @@ from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN, USER_REFUSED,
 from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
 from leader.model.runs import JobKey
 from leader.problems.kinds import ProblemKind, ProblemVariant
-from leader.problems.model import BROKEN_FILE_DETAILS, REFUSAL_CODES, Problem, list_names
+from leader.problems.model import BROKEN_FILE_DETAILS, REFUSAL_CODES, Problem
 
 MAX_SUBJECT_CHARS = 200
 MAX_NAMED_JOBS = 10

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from leader.base.plurals import list_names
 from leader.model.cluster_state import ClusterState
 from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.kinds import ProblemKind, ProblemVariant
-from leader.problems.model import SETTINGS_SUBJECT, Problem, list_names
+from leader.problems.model import SETTINGS_SUBJECT, Problem
 
 
 def drift_problems(state: ClusterState) -> Iterator[Problem]:

@@ -3,7 +3,7 @@
 These classes are the JSON of `/v1/problems`. `problem_rules.py` computes the list.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from enum import StrEnum
 from typing import Any, ClassVar
@@ -12,7 +12,6 @@ from leader.base.immutable import immutable
 from leader.model.faults import FaultText
 from leader.problems.kinds import KindProperties, ProblemKind, ProblemScope, ProblemVariant, properties_of
 
-MAX_LISTED_NAMES = 3
 REFUSAL_CODES = ("crontab-refused", "crontab-no-command")
 """The doctor's findings for a line that its guard rejects. A problem's `subject` begins with the code."""
 SETTINGS_SUBJECT = "settings"
@@ -148,17 +147,6 @@ class ProblemReport:
     def from_json(cls, document: Mapping[str, Any]) -> "ProblemReport":
         """Decode a report; raise KeyError or TypeError if it is invalid."""
         return cls(document["node"], document["now_ms"], tuple(map(Problem.from_json, document["problems"])))
-
-
-def list_names(names: Sequence[str]) -> str:
-    """Format names as a short list, such as "a, b, c and 2 more"."""
-    more = len(names) - MAX_LISTED_NAMES
-    return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")
-
-
-def names_are(names: Sequence[str]) -> str:
-    """Format names with their verb, such as "a is" or "a, b are"."""
-    return f"{list_names(names)} {'is' if len(names) == 1 else 'are'}"
 
 
 class AlertResolution(StrEnum):

@@ -5,8 +5,8 @@ from enum import StrEnum
 from typing import Any
 
 from leader.base.immutable import immutable
+from leader.base.plurals import list_names
 from leader.base.sanitize import printable
-from leader.problems.model import list_names
 
 
 class SafeguardName(StrEnum):

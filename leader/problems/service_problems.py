@@ -3,10 +3,11 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from leader.base.plurals import list_names
 from leader.model.cluster_state import ClusterState
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, ServiceStatus
 from leader.problems.kinds import ProblemKind, properties_of
-from leader.problems.model import AlertResolution, Problem, list_names
+from leader.problems.model import AlertResolution, Problem
 
 BLOCKERS: dict[str, str] = {
     ServiceMoveBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from itertools import compress
 from typing import NamedTuple
 
+from leader.base.plurals import list_names, names_are
 from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
 from leader.model.cluster_state import ClusterState
 from leader.problems.kinds import DOCTOR, ProblemKind, ProblemVariant
-from leader.problems.model import AlertResolution, Problem, list_names, names_are
+from leader.problems.model import AlertResolution, Problem
 
 STOPPED_AGENT_REMEDY = (
     "run there: systemctl start leader (for a node that is gone for good: leader forget NODE)"

@@ -6,12 +6,12 @@ from enum import IntEnum
 from functools import cached_property
 
 from leader.base.immutable import immutable
-from leader.base.plurals import format_count
+from leader.base.plurals import format_count, list_names
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
 from leader.model.uncertain_runs import POSSIBLY_MISSED, UNCERTAIN_RUNS_CAVEAT
 from leader.problems.kinds import CRITICAL, DOCTOR, ProblemKind
-from leader.problems.model import Problem, ProblemReport, list_names
+from leader.problems.model import Problem, ProblemReport
 
 PENDING_MESSAGE = "no verdict yet: the agent has just started or reloaded"
 UNCHECKED_RUNS_NOTE = "it is not known yet whether runs were missed"

@@ -13,8 +13,8 @@ from pathlib import Path
 from leader.admin.demo.nodes import DemoNode, clean_environment
 from leader.base import clock
 from leader.base.durations import SECOND_NS
+from leader.base.python_command import python_command
 from leader.display.demo import DemoGuardRow, DemoTick
-from leader.guards.start import python_command
 
 ONCE, IS_LEADER = GUARDS = ("leader-once", "is-leader &&")
 

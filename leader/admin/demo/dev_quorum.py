@@ -21,8 +21,8 @@ from types import FrameType
 
 from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.files import check_directory_owner, open_regular_file, read_stripped
+from leader.base.python_command import python_command
 from leader.errors import RedisServerUnusableError
-from leader.guards.start import python_command
 from leader.redis_client.executable import find_server
 
 DEFAULT_COUNT = 3

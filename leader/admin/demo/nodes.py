@@ -8,9 +8,9 @@ from leader.api.client import Client
 from leader.base.durations import format_duration
 from leader.base.files import read_stripped
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.base.python_command import python_command
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable
-from leader.guards.start import python_command
 
 CLUSTER = "demo"
 ELECTION = "default"

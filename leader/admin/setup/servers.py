@@ -10,8 +10,9 @@ from leader.admin.setup.redis_server import ALL_INTERFACES, check_server_starts,
 from leader.config.model import Config
 from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.heartbeat import HeartbeatSender
+from leader.election.leadership_status import moved_server_remedy
 from leader.election.rules.calls import HeartbeatReply, RawNodeRegistryEntry
-from leader.election.rules.moved_server import may_have_moved, moved_server_remedy
+from leader.election.rules.moved_server import may_have_moved
 from leader.election.rules.reload_policy import ActiveQuorumConfig, reload_refusal
 from leader.errors import Refused
 from leader.membership import entry as node_entry

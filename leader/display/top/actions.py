@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 
 from leader.base.immutable import immutable
+from leader.base.plurals import list_names
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.election import ineligibility_reason
 from leader.display.formatting import election_suffix
@@ -15,7 +16,6 @@ from leader.display.top import dialogs
 from leader.display.top.following import DashboardAgentClient, fetch_safeguards_lost_by_pause
 from leader.fastpath import quote
 from leader.model.job_status import is_untracked
-from leader.problems.model import list_names
 
 NO_JOB_MESSAGE = "choose a job in pane 0 or 5 first"
 

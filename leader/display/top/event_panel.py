@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from leader.base.plurals import list_names
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, LeadershipPeriodView
 from leader.display.formatting import cell, election_suffix, whole_duration
 from leader.display.local_time import brief_local_time, with_local_times
@@ -16,7 +17,6 @@ from leader.display.top.lines import ScreenLine, shorten_name
 from leader.election.rules.events import LeadershipEndCause
 from leader.model.cluster_state import parse_utc
 from leader.model.uncertain_runs import POSSIBLY_MISSED
-from leader.problems.model import list_names
 from leader.problems.verdict import Verdict
 
 PLANNED_CAUSES: dict[str, str] = {

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from rich.cells import cell_len
 
 from leader.base.immutable import immutable
-from leader.base.plurals import format_count
+from leader.base.plurals import format_count, list_names
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.formatting import NOTE_STYLE, cell
@@ -24,7 +24,6 @@ from leader.display.top.lines import ScreenLine, clip, line_width, shorten_name,
 from leader.display.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind
-from leader.problems.model import list_names
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
 

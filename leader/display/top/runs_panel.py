@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from leader.base.plurals import list_names
 from leader.display.formatting import cell
 from leader.display.job_list import JobStatusPresenter, state_cell
 from leader.display.local_time import brief_local_time
@@ -11,7 +12,6 @@ from leader.display.top.frames import FRAME_COLUMNS, FRAME_ROWS, NO_TEXT, Frame,
 from leader.display.top.layout import RUNS_WIDTH
 from leader.display.top.lines import ScreenLine, shorten_name, wrap
 from leader.model.job_status import JobRunSummary
-from leader.problems.model import list_names
 
 CELL_WIDTH, MAX_TITLE_WIDTH = 10, 26
 RUN_TITLES = tuple(StyledText(title, "bold") for title in ("STARTED", "RESULT", "NODE", "TOOK"))

@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
+from leader.base.plurals import MAX_LISTED_NAMES, list_names
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, NodeView
 from leader.display.formatting import cell, has_only_default, leader_cell, short_duration
 from leader.display.status import NodeEligibilityState, is_observer, node_state
 from leader.display.table import StyledText
 from leader.display.timeline import led_for_ms
 from leader.display.web.markup import Html, badge, element, styled
-from leader.problems.model import MAX_LISTED_NAMES, list_names
 
 MAX_BADGES = 5
 """More would push the worst problem off a phone's screen. The tables below list all."""

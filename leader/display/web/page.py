@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from leader.base.plurals import MAX_LISTED_NAMES
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.job_list import short_names
 from leader.display.jobs import cluster_warnings
@@ -18,7 +19,7 @@ from leader.display.web.job_page import job_page
 from leader.display.web.markup import Html, element, join, start_tag, styled, unbroken_words
 from leader.display.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 from leader.display.web.overview import overview, search_form
-from leader.problems.model import MAX_LISTED_NAMES, Problem
+from leader.problems.model import Problem
 
 
 def write_page(data: WebPageData, query: WebPageQuery) -> str:

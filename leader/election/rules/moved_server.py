@@ -1,4 +1,4 @@
-"""Recognize a cluster's only Redis server under a new address, and tell the operator how to go on.
+"""Recognize a cluster's only Redis server under a new address.
 
 A provider may promote a replica and hand out its URL. The data still names the old list, so rule R10 refuses
 every node. Accepting the new address would be unsafe: the promoted replica is a copy, and a node with the old
@@ -25,12 +25,4 @@ def may_have_moved(
         and len(voters.instances) == 1
         and stored.generation == own.generation
         and stored.fingerprint != own.fingerprint
-    )
-
-
-def moved_server_remedy(cluster: str) -> str:
-    """Return the steps after a move. They need neither SSH nor a file, so they fit a container too."""
-    return (
-        "if the server's URL has changed, stop every node that has the old one, "
-        f"then run `DEL leader:{cluster}:configuration` on the server"
     )

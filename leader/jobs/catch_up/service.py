@@ -42,7 +42,7 @@ RERUN_SILENCE_NS = 2 * MINUTE_NS
 """How long a node must be silent before its interrupted run is repeated without its word."""
 HOLD_MARGIN_MS = 2 * MINUTE_MS
 """How long before a rerun's deadline a stopped agent's hold ends. The launcher runs only once a minute."""
-SHUTDOWN_MS = 90_000
+SYSTEMD_STOP_TIMEOUT_MS = 90_000
 """How long a machine may keep running after its jobs got SIGTERM: systemd's default stop timeout."""
 CHECK_TIMEOUT_NS = 30 * SECOND_NS
 """How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
@@ -246,7 +246,11 @@ class CatchUpService:
         if not ticket.has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
             return doubt
         # An exit code means that a signal ended the run. Its machine must not take the only rerun down too.
-        if node == run.node and interrupted.code and clock.wall_ms() < interrupted.wall_end_ms + SHUTDOWN_MS:
+        if (
+            node == run.node
+            and interrupted.code
+            and clock.wall_ms() < interrupted.wall_end_ms + SYSTEMD_STOP_TIMEOUT_MS
+        ):
             return f"{node} may be shutting down"
         return ""
 

@@ -1,6 +1,7 @@
 """The verdict's reminders of jobs that no longer run. That may be intended, so it is no problem."""
 
 from leader.base.durations import DAY_MS
+from leader.base.plurals import list_names, names_are
 from leader.base.sanitize import name_argument
 from leader.base.steps import Steps
 from leader.jobs.history.crontab_jobs import CrontabJobs
@@ -9,7 +10,6 @@ from leader.jobs.history.store import JobHistoryStore
 from leader.model.job_history import JobHistory
 from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord
 from leader.model.mutes import format_remaining
-from leader.problems.model import list_names, names_are
 
 
 def describe_inactive_jobs(

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
-from leader.guards.start import python_command
+from leader.base.python_command import python_command
 from leader.jobs.crontab.container.scheduler_file import has_scheduler_file
 from leader.jobs.inventory.crontab_versions import CrontabVersions
 from leader.jobs.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
+from leader.base.plurals import list_names
 from leader.jobs.missed_runs.gaps import LeaderlessPeriod
 from leader.model.cluster_state import parse_utc
 from leader.model.cron_readiness import CronReadiness
@@ -16,7 +17,6 @@ from leader.model.uncertain_runs import (
     PossiblyMissedRunsReport,
     ReportedPeriod,
 )
-from leader.problems.model import list_names
 
 MAX_LISTED_JOBS = 20
 MAX_DESCRIBED_JOBS = 3

@@ -13,12 +13,12 @@ from leader.api.claims import OK, RETRY_DELAY_S, exchange, read_head
 from leader.base import clock
 from leader.base.durations import DAY_S, SECOND_NS
 from leader.base.paths import CRON_ROOT_VARIABLE
+from leader.base.python_command import python_command
 from leader.base.replica import AGENT_SIGNALS, SCHEDULER_PID_VARIABLE
 from leader.base.threads import start_with_signals_blocked
 from leader.errors import AgentUnreachable
 from leader.fastpath import build_request
 from leader.guards.processes import die_with_parent
-from leader.guards.start import python_command
 from leader.jobs.crontab.container.output_pipe import CLOSED
 
 LEADER_COMMAND = (*python_command(), "-m", "leader")

@@ -13,11 +13,11 @@ from leader.base import clock
 from leader.base.durations import MINUTE_MS, format_duration
 from leader.base.event_bus import AgentEvent
 from leader.base.logs import log
+from leader.base.plurals import list_names
 from leader.jobs.history.store import JobHistoryStore
 from leader.jobs.waiting.machine_shutdown import may_be_shutting_down
 from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import RunRecord
-from leader.problems.model import list_names
 
 HOLD_MS = 10 * MINUTE_MS
 """It cannot be longer than `LOST_NODE_TIMEOUT_NS`, after which the other nodes end the tickets."""
