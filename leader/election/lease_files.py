@@ -8,7 +8,7 @@ the name, because a shell reads file contents with one system call per byte:
 
 SINCE is the time of the last rename and UNTIL the deadline minus 10 ms, both in hundredths of a second on
 the boot clock, as in `/proc/uptime`. THREAD is the id of an idle agent thread with the unique name SIGN.
-The answer is yes if all of these hold:
+The answer is yes if all of these are true:
 
 - The election has exactly one such file name, with seven fields.
 - `/proc/THREAD/comm` is SIGN. This proves that the agent that wrote the file is running, since no thread

@@ -171,7 +171,7 @@ class HandoverAnnouncer:
     ) -> None:
         """Set up the announcer. `feed` passes events to the election state machines.
 
-        `workers` holds one worker per Redis server; the caller may add them after this call.
+        `workers` contains one worker per Redis server; the caller may add them after this call.
         `on_other_successor` is called when a handover between two other nodes is announced.
         """
         self._node = node

@@ -1,4 +1,4 @@
-"""Atomic in-place updates of a small file that holds two versions of its text.
+"""Atomic in-place updates of a small file that contains two versions of its text.
 
 Each write overwrites the older slot. Renaming a new file would cost a journalling file system two commits
 of several milliseconds; overwriting costs at most one flush and works on a full disk. Each slot has a
@@ -21,7 +21,7 @@ SLOTS = 2
 
 @immutable
 class _DoubleBufferedFileState:
-    """The write state of a file that holds two alternating copies (slots) of its content.
+    """The write state of a file that contains two alternating copies (slots) of its content.
 
     It consists of the file's identity, the size of one slot and the sequence number of the latest write.
     """
@@ -45,7 +45,7 @@ class DoubleBufferedFile:
         self._state: _DoubleBufferedFileState | None = None
 
     def read(self) -> str:
-        """Return the newest valid copy of the text, of which the file holds two.
+        """Return the newest valid copy of the text, of which the file contains two.
 
         If no valid copy is found, as in a plain text file, return the file's whole content.
 

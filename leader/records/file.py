@@ -1,7 +1,8 @@
 """The shared records in the state directory: one `path stamp JSON` per line, where the last line wins.
 
 Changes are appended on a thread, so a hung disk blocks nothing. The file is rewritten when most of it is
-outdated, after any failure, and on request. Only the agent's user may read it, since it can hold job output.
+outdated, after any failure, and on request. Only the agent's user may read it, since it can contain job
+output.
 
 Records that change while the file is loading are appended after a `SECTION_START` line. They were written
 without knowledge of the earlier lines, so a reader merges the sections instead of keeping only the last line.
@@ -29,7 +30,7 @@ COMPACTION_BYTES = 250_000_000
 """After a downgrade, 0.7 would discard a file of over 256 MB."""
 READ_CHUNK_BYTES = 32_768
 MAX_SECTION_RECORDS = MAX_SHARED_RECORDS
-"""More than all tables hold. It bounds the memory and the garbage collection pauses for a huge file."""
+"""More than fit into all tables. It bounds the memory and the garbage collection pauses for a huge file."""
 SECTION_START = SharedRecord.create("section/start", 0, "null", pinned=False)
 """A record of no table, which older releases ignore."""
 MIN_COMPACTION_BYTES = 262_144
@@ -208,9 +209,12 @@ class ReplicatedRecordDiskCopy:
 def _appendable_bytes(size: int) -> int:
     """Return how much may be appended to a file of this size, which has just been rewritten.
 
-    The obvious rule lets it double, so that rewrites cost no more than appends. But the next start could then
-    discard it as too large, although its records fit. So it is rewritten before `COMPACTION_BYTES`.
-    If the records alone exceed that, no rewrite helps, and only this release's own limit counts.
+    The file may normally double, so that rewrites cost no more than appends. Its growth also stops at
+    `COMPACTION_BYTES` (250 MB), so a file of 200 MB may grow by only 50 MB. At 400 MB, an agent that was
+    downgraded to 0.7 would discard the file as too large, although the current records fit.
+
+    If the records alone exceed `COMPACTION_BYTES`, no rewrite helps, and only this release's own limit,
+    `MAX_FILE_BYTES`, counts.
     """
     limit = COMPACTION_BYTES if size < COMPACTION_BYTES else MAX_FILE_BYTES
     return max(min(size, limit - size), MIN_COMPACTION_BYTES)

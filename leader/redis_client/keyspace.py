@@ -18,7 +18,7 @@ def inventory_keys(cluster: str) -> tuple[str, str]:
 class ClusterRedisKeyspace:
     """The Redis key and channel names of one cluster.
 
-    It also holds the node name that is sent with requests.
+    It also contains the node name that is sent with requests.
     """
 
     cluster: str

@@ -5,9 +5,10 @@ primary writable, and each primary is a majority on its own. An agent that staye
 beside the leader on the new one, for as long as its connection lasts. So the name is looked up before each
 heartbeat, and a connection to a server that no longer has the name is not used again.
 
-The obvious test for that is whether the connection's address is still in the answer. But a name may rotate
-through several addresses of one server, and the agent would then reconnect at most heartbeats. So servers
-are compared by their run ID, and each address costs at most one reconnect.
+Servers are compared by their run ID, not by their address, because a name may rotate through several
+addresses of one server. If the answers alternate between 10.0.0.1 and 10.0.0.2, the connection's address is
+often missing from the latest answer, and comparing addresses would cause a reconnect at most heartbeats. With
+run IDs, each address costs at most one reconnect, which shows the server behind that address.
 
 The price is that a wrong answer takes an agent away from a healthy server. A quorum has no failovers, so its
 connections do not follow their names. DESIGN.md has the bound on the time with two leaders.

@@ -187,7 +187,7 @@ class QuorumCompatibilityKey:
     """The settings that must be compatible for two agents to share a quorum (rule R10 in DESIGN.md).
 
     `fingerprint` identifies the Redis server list. While the list or the lease changes, `previous` and
-    `previous_lease_ms` hold the old fingerprint and lease; otherwise they are empty.
+    `previous_lease_ms` contain the old fingerprint and lease; otherwise they are empty.
     """
 
     generation: int

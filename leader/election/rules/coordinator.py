@@ -67,7 +67,7 @@ MemberEffect = ElectorEffect | RunLeadershipHooks
 class NodeElectionCoordinator:
     """The state machine for one node's participation in all elections, including its leadership hooks.
 
-    `hook_terms` lets a restarted agent know which hook to run next. For each election with hooks, it holds
+    `hook_terms` lets a restarted agent know which hook to run next. For each election with hooks, it contains
     the term in which `on_gained` last ran. The value is 0 before the first `on_gained` and after `on_lost`.
     """
 

@@ -7,8 +7,9 @@
     new commands and blocks        refused                      refused
 
 The node leads throughout, since its jobs may rely on its mounts, address or term. The first phase can take
-hours, so it holds back only what would prolong it. The second lasts until the drain ends, even if another job
-starts: otherwise a frequent job could start the services again and again.
+hours, as when a backup has just begun. So that phase refuses only the work that would prolong the drain. The
+second phase lasts until the drain ends, even if another job starts. If each new job brought back the first
+phase, a minutely job could start and stop the services every minute.
 
 The node keeps claiming ticks, or the runs that are due meanwhile would be lost. It does not wait for new
 plain runs, or the drain might never end.

@@ -214,12 +214,16 @@ class ElectionStateTracker:
     def ambiguous_instances(self, now: Instant) -> list[str]:
         """Return the Redis server names that lead to different servers on different nodes (DESIGN.md, R7).
 
-        A name is reported once the mismatch has lasted one lease period. Recently started servers are
-        ignored, because a server that keeps restarting also shows each node a different ID. Such a server
-        is harmless: it never runs long enough to vote.
+        A name is reported once the mismatch has lasted one lease period, and this node then stops claiming.
 
-        Reporting it would let one such server block a healthy majority. A leader may later extend its lease
-        to that name, but a rival needs a full majority of the other servers, so the two still share one.
+        A server that started too recently to vote is ignored. If server C of three restarts every few
+        seconds, nodes a and b see different run IDs behind its name, although there is only one C. Such a
+        server is harmless, because it never runs long enough to vote. Reporting C would block elections on
+        the healthy majority of A and B.
+
+        A leader may later extend its lease to C, and rely on A and C. That is safe too: a rival that gets no
+        vote from C needs a full majority of the other servers, here A and B, so the two majorities still
+        share a server.
         """
         if not self.conflicts:
             return []

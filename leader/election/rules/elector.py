@@ -772,14 +772,16 @@ class Elector:
     def _yield_if_superseded(self, now: Instant) -> None:
         """Stop leading if the lease has passed to a newer holder, although its deadline still seems ahead.
 
-        That happens to a virtual machine that was frozen together with its clocks.
+        That happens to a virtual machine that was frozen together with its clocks. Node a leads and is frozen
+        for several leases, during which node b is elected. When node a continues, its clocks show that no
+        time has passed, so it would lead beside b until its deadline. Such a freeze breaks the proof's
+        assumption about clocks. So node a gives up as in R4, as soon as a majority of the servers shows
+        holders with later terms than its own.
 
-        Such a freeze breaks the proof's assumption, and no clock shows it. The leader gives up as in R4,
-        without waiting for its deadline.
-
-        Stopping early is always safe. It also never happens while the assumptions hold: that majority
-        includes a server on whose vote this leader relies, and by steps 2 to 4 of the proof, its record has
-        not changed hands. So the later holders may differ or have released. Servers count by run ID (R7).
+        Stopping early is always safe. It also never happens while the proof's assumptions are true. Any
+        majority includes a server on whose vote this leader relies, and by steps 2 to 4 of the proof in
+        DESIGN.md, that server's record has not changed hands. This argument needs no more than a later term
+        on each server, so the later holders may differ, or may have released. Servers count by run ID (R7).
         """
         term = self.leading_term(now)
         if term and self.election_state.is_superseded(term):
