@@ -97,7 +97,14 @@ def nodes_in_doubt(  # noqa: PLR0913 - all the evidence
     """Return the nodes whose start of the run could be unknown to the servers in `epochs`, sorted by name.
 
     The run may be claimed only if there are none. `reports` has each node's report, by name.
-    A rerun knows of the first start, so only another rerun or a later start counts against it.
+
+    Take a run of 2:00, with servers A, B and C. If A and B have lost no data since 1:59:15, one gap earlier,
+    any start is stored on at least one of them, and no node is in doubt. If instead A and B restarted empty
+    at 2:30, a start that only they had granted is gone. Each candidate is then in doubt until it reports from
+    its disk that it has not started the run. That report must have been made in the current epoch of A or B,
+    which together with C is a majority.
+
+    A rerun already knows of the first start, so only another rerun or a later start counts against it.
     """
     # The margin covers the difference between two nodes' clocks.
     since_ms = tick_ms - DEFAULT_GAP_MS

@@ -39,7 +39,7 @@ START_INTERVAL_S = 1.0
 CLAIM_TIMEOUT_NS = 5 * SECOND_NS
 """How long the next run waits for the previous one to be claimed. This slows the pace on a busy machine."""
 OBSTACLE_TIMEOUT_NS = 30 * SECOND_NS
-"""How long after a start the launcher waits for further runs, which the started one may be holding back."""
+"""How long after a start the launcher waits for further runs, which the started one may be delaying."""
 SCAN_TIMEOUT_NS = 10 * SECOND_NS
 """How long cron's launcher distrusts an empty list. The agent lists nothing while it scans the crontabs."""
 NotePrinter = Callable[[str], None]

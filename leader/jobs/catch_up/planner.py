@@ -38,7 +38,7 @@ from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 
 STAGE_TIMEOUT_NS = 3 * MINUTE_NS
-"""How long a run that makes no progress holds up later ones. The launcher may have refused it."""
+"""How long a run that makes no progress delays later ones. The launcher may have refused it."""
 NOT_LEADING = "this node does not lead"
 NO_MAJORITY = "no majority of the Redis servers responds"
 
@@ -162,7 +162,8 @@ class LateRunPlanner:
         plan = _Plan(keeps_stages=any(leader.status.is_stale for leader in leaders.values() if leader))
         runs = {}
         for name, node in nodes.items():
-            # With a later history, a run that was recorded or started meanwhile would hold up no other.
+            # `_order_runs` must use the same histories from which the runs were selected. If it read them
+            # again, a run that was recorded or started between the two steps would delay no other run.
             histories: dict[JobKey, JobHistory] = {}
             runs[name] = yield from self._missed_runs(node, histories)
             led = {election for election, leader in leaders.items() if leader and leader.node == name}

@@ -41,7 +41,7 @@ LEAVE_TIMEOUT_NS = 10 * MINUTE_NS
 RERUN_SILENCE_NS = 2 * MINUTE_NS
 """How long a node must be silent before its interrupted run is repeated without its word."""
 HOLD_MARGIN_MS = 2 * MINUTE_MS
-"""How long before a rerun's deadline a stopped agent's hold ends. The launcher runs only once a minute."""
+"""How long before a rerun's deadline a stopped agent's reservation ends. The launcher runs once a minute."""
 SYSTEMD_STOP_TIMEOUT_MS = 90_000
 """How long a machine may keep running after its jobs got SIGTERM: systemd's default stop timeout."""
 CHECK_TIMEOUT_NS = 30 * SECOND_NS

@@ -1,8 +1,12 @@
 """The launcher's own record of the runs that it has started or refused.
 
-Each job has an empty file whose modification time is its stamp: no run that was due until then starts late.
-The files are outside the agent's directories, so the agent's user cannot remove them. A launcher also obeys
-the stamps of root and of the line's user. It never opens those, so they can only prevent a start.
+Each job has an empty file whose modification time is the job's stamp. With a stamp of 2:00, no run that was
+due at or before 2:00 starts late. The files are outside the agent's directories, so the agent's user cannot
+remove them.
+
+Each user's launcher has its own stamps, and also obeys those of root and of the line's user. It reads only
+the modification time of another user's stamp, and never opens the file. So such a stamp can do no more than
+prevent a start.
 
 Under `leader cron`, the agent and the launcher have one user, who may lack a home. The stamps are then beside
 the socket.
@@ -85,7 +89,8 @@ def take_stamp(
         fcntl.flock(lock, fcntl.LOCK_EX)
         if _stamp_ms(directory / name) >= tick_ms:
             return False
-        # Root's launcher and the user's share no lock. Each writes first, so at least one sees the other.
+        # Root's launcher and the user's share no lock. Each writes its own stamp before it reads the other's,
+        # so if both try the same run at once, at least one of them sees the other's stamp.
         _write_stamp(directory / name, tick_ms)
         if os.geteuid() != 0 and _stamp_ms(_directory(0, scheduler) / name) >= tick_ms:
             (directory / name).unlink()  # if both have seen each other, root's launcher starts the run

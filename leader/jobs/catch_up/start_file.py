@@ -1,9 +1,12 @@
 """The file in the state directory that has this node's start record.
 
-It belongs to the agent's core: while it lists a job, each start of that job is synced to it first.
+While the file lists a job, each start of that job is synced to the file before the command runs. Catch-up
+takes a start that is missing from the file as proof that this node did not run the job (rule R11). So the
+file belongs to the agent's core, and is written even while the catch-up feature is down.
 
-A start that cannot be saved is refused. Running it could make a later start the second, whereas a refusal is
-reported.
+A start that cannot be saved is refused. Otherwise node a could run the backup of 2:00 while its file still
+shows yesterday's. If the Redis servers then lost their data, node a would report that it has not started the
+run, and the backup could start late, for a second time. A refusal loses the run instead, but is reported.
 """
 
 import asyncio

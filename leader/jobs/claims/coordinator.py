@@ -58,7 +58,7 @@ class JobCoordinator:
         """Set up the coordinator.
 
         `saved_starts` keeps the starts that must survive a loss of the servers' data (rule R11). `hold_miss`
-        takes over a miss until the cluster confirms it; if it returns False, the miss is recorded now.
+        keeps a miss pending until the cluster confirms it; if it returns False, the miss is recorded now.
         """
         self.runs = JobRunTracker(
             node=node,
@@ -234,7 +234,7 @@ class JobCoordinator:
         """Check a claim against the job's history, and return the cluster state for its next step."""
         # Without the lease the attempt only reads, until its wait ends.
         waiting = replace(state, holder=None)
-        # A partly loaded history may lack a veto, or hold one that a later line of the file lifts.
+        # A partly loaded history may lack a veto, or contain one that a later line of the file lifts.
         if not self._history.is_loaded:
             return waiting
         # A veto from the disk may have been lifted while this agent was down.

@@ -17,7 +17,7 @@ from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
 
 MAX_CACHED_RUNS = 2 * MAX_STORED_RUNS
-"""The starts per job; more than one instance stores, because instances may hold different runs."""
+"""The starts per job; more than one instance stores, because instances may store different runs."""
 
 
 @dataclass(slots=True)
@@ -207,10 +207,15 @@ class RunCache:
     def runs_to_rewrite(self, node: str, stored: Iterable[RunRecord], only: str = "") -> list[CachedRun]:
         """Return the runs of `node` that must be written again to a Redis server that has lost data.
 
-        `stored` lists the runs that the server still has. A run is returned if its stored state is outdated,
-        or if it is a job's latest run and is missing, unless later runs have displaced it. Unconfirmed
-        reservations are left out, since copying one could give it a majority of votes that it never won.
-        `only` limits this to one job name.
+        `stored` lists the runs that the server still has, and `only` limits the result to one job name. A run
+        is returned in two cases:
+
+        - The server has an outdated state, such as running for a run that has ended.
+        - The server lacks the run, which is the job's latest. The exception is a run that the server would
+          drop again, because it has `MAX_STORED_RUNS` later ones.
+
+        Unconfirmed claims are left out. If a claim reached only server A of three, a copy on B would give the
+        claim a majority of votes that it never won.
         """
         ranks = {run.nonce: run.state.rank for run in stored}
         jobs = self._jobs_named(only)

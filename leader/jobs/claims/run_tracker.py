@@ -45,7 +45,7 @@ class LocalJobRun:
 
     @property
     def is_connected(self) -> bool:
-        """Whether the process holds a connection, or polls because none is free."""
+        """Whether the process has a connection, or polls because none is free."""
         return self.connected > 0 or self.exceeded_limit is not None
 
 

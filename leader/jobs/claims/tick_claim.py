@@ -284,10 +284,12 @@ class ScheduledRunClaimer:
         # The time at which this agent first saw a start says nothing about a tick of hours ago.
         if self.request.is_late:
             return self._forbids_late_call(known.run)
-        # Use the callers' clocks. A server's clock may have been set, and would make this tick's start look
-        # old enough to repeat.
+        # Date the other start by the difference between the two callers' wall clocks. Its age on a server is
+        # not used: if that server's clock was set forward by an hour, a start of a second ago would look an
+        # hour old, and this call would repeat it.
         by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * MILLISECOND_NS
-        # A caller's clock that is ahead would date the run in the future and block a later tick.
+        # No run was called after this agent first saw it. Without that bound, a start at 2:00 by a node whose
+        # clock is five minutes ahead would be dated 2:05, and would block the tick of 2:05.
         since = min(by_callers, known.first_seen_at)
         is_near = abs(since - self.called_at) < self.request.gap_ms * MILLISECOND_NS
         return is_near and known.run.nonce not in self._rerunnable
@@ -402,10 +404,11 @@ class ScheduledRunClaimer:
             confirming  a holder, not yet claiming   `ConfirmHolder`, which also reads the runs
             claiming    `_is_claiming`               `ClaimScheduledRun`, the only write
 
-        The obvious rule is to claim as soon as this node leads. But suppose that it has just lost servers B
-        and C, while its lease lasts a few more seconds. Its claim would reach only A. That starts nothing,
-        and yet the next leader would find it there and skip the run. So the call writes nothing until a
-        majority has shown this holder. Only a fault within that round trip still strands a claim.
+        A leader writes nothing until a majority has shown it as the holder, because a lease can outlast its
+        majority. Node a has just lost servers B and C, while its lease lasts a few more seconds. An immediate
+        claim would reach only server A. One grant starts nothing, and yet the next leader would find the
+        claim on A and skip the run. With the confirmation, only a fault within that one round trip can still
+        leave a claim on a minority.
 
         Under one holder, the phase never goes back, since a claim may already be stored. Any other holder,
         or none, starts over with an empty tally. That loses no claim: a server that stores this call's nonce
@@ -422,13 +425,15 @@ class ScheduledRunClaimer:
             self._mark_rerunnable(context)
         if self._holder is None or self._is_claiming or not self._tally.is_holder_confirmed:
             return
-        # Another call has this tick, so `_decide` normally ends this one. With `--rerun-interrupted` it waits
-        # for that run to be interrupted instead. It keeps confirming, as the majority may be lost meanwhile.
+        # Another call has claimed this tick, so `_decide` normally ends this call as `TAKEN`. With
+        # `--rerun-interrupted`, this call instead waits in case the other run is interrupted. It stays in the
+        # confirming phase, because this node may lose its majority during that wait.
         if self._conflicting_start() is not None:
             return
         self._is_claiming = True
-        # A server whose read is pending is left alone, so that a hung one delays the job by only one timeout.
-        # If it does reply, `on_reply` schedules its claim.
+        # Send the claim to every server that has no request pending. A server that has not answered the read
+        # yet may be hung, and a claim after that read would delay the job by another timeout. If the server
+        # does answer, `on_reply` schedules its claim.
         for instance in set(self._instances) - self._pending.keys():
             self._schedule_first_attempt(instance, now)
 

@@ -1,4 +1,4 @@
-"""Hold this node's misses until the cluster confirms them. `call_rules.py` has the rules.
+"""Keep this node's misses pending until the cluster confirms them. `call_rules.py` has the rules.
 
 Until then a miss stays in a local file. If servers answer heartbeats but return no claims, the history alone
 decides after a lease and a minute, because such servers also block every start.
@@ -77,7 +77,7 @@ class UnconfirmedMissQueue:
             self._crontab_jobs.discard(request.job_key)
 
     def add(self, report: ReportRunOutcome, leader: str) -> bool:
-        """Hold a miss. Return False if the queue is full, so that the caller must record it."""
+        """Keep a miss pending. Return False if the queue is full, so that the caller must record it."""
         # A call with a term was made on the leader itself, so no other crontab matters.
         miss = UnconfirmedMiss(report.run, report.gap_ms, leader, needs_crontab_check=not report.run.term)
         miss = replace(miss, in_crontab=miss.job_key in self._crontab_jobs)

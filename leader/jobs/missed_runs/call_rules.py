@@ -108,7 +108,7 @@ def is_false_miss(
 
     The job `key` was invoked on this node at `called_ms`, but the leader did not start it. That is expected
     if the job was not due then, or if a crontab change has reached only one of the two nodes. `own` and
-    `leader` hold their crontabs.
+    `leader` contain their crontabs.
 
     A run that really was due is still reported when `check_schedule` compares schedules with job histories.
     """

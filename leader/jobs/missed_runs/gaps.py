@@ -180,7 +180,7 @@ class LeaderCronOutageTracker:
         """Return the period in which the previous leader's cron was broken, once after a change of leader.
 
         `state_of` returns the cron state that a node has published, and `was_unfit` whether the node has
-        published that it stepped down as unfit. `own` holds this node's crontab lines.
+        published that it stepped down as unfit. `own` contains this node's crontab lines.
 
         Call this at every heartbeat. Each fact takes up to one lease period to arrive, so it may become known
         only after the change. A fault is dated by its first observation, even if `was_unfit` follows later.

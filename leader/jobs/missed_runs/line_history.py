@@ -1,8 +1,11 @@
 """The cluster's memory of since when it has had each crontab line.
 
-A node dates a line by its file, so a rewritten file or a new machine makes an old line look new. That would
-hide the runs that were due before, such as those during an outage. The schedule check and the lease check
-therefore also record their lines, and check those runs too.
+A node dates a line by its file, so a rewritten file or a new machine makes an old line look new, and hides
+the runs that were due earlier. All nodes are down at 2:00, when a backup is due, and new machines replace
+them at 2:30. By their files, the backup's line has existed only since 2:30, so no run was missed.
+
+The schedule check and the lease check therefore record since when the cluster has had each line, and also
+check the runs that were due between that time and the date of the file.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -113,8 +113,10 @@ class ScheduleChecker:
         checkpoint = self._checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
         lines = self._line_histories.get(election) or LineHistory({})
         state = yield from with_ignored_lines(state, election, lines)
-        # An observer can outlast all candidates, as when they are replaced. It would record their lines as
-        # removed, and their successors would not look for the last runs. So it leaves both records alone.
+        # Leave the checkpoint and the line history alone while the election has neither candidates nor lines.
+        # This node may be an observer that stays up while candidates a and b are replaced with c and d. In
+        # between, it would record the lines of a and b as removed, and c and d would then not look for the
+        # runs that were missed during the replacement.
         has_lines = any(node.has_lines(election) for node in state.inventories.values())
         if not (has_lines or state.candidates(election)):
             return
@@ -190,14 +192,18 @@ def check_schedule(
 ) -> Steps[tuple[list[DueRun], MissedRunCheckpoint]]:
     """Return the runs that were missed since a checkpoint, and the next checkpoint.
 
-    The obvious rule is to report each due time that the job's history lacks. But suppose that a deploy moves
-    a job from 02:00 to 02:05, and reaches the leader first. The run of 02:00 is then due on a follower, and
-    rightly starts nowhere. Trusting only the leader's crontab fails too: a line that never reaches the leader
-    would never run, and nobody would hear of it. At 02:02 the two cases look alike, so the check waits.
+    A due time that the job's history lacks is not always a miss. Node a leads and node b follows, and a run
+    of 02:00 that is in b's crontab has started nowhere. There are two explanations:
 
-    It examines the runs that were surely due on any candidate since the checkpoint, those that it has
-    deferred before, and `remembered_runs`. These were due according to the line history, although the nodes'
-    files are newer. The first row that fits decides:
+    - A deploy is moving the job to 02:05, and has reached node a first. Nothing is wrong.
+    - The line is new, and will never reach node a. The job never runs, and a check that trusted only the
+      leader's crontab would never report that.
+
+    At 02:02 the two cases look alike, so the check defers the run until 02:10 at the latest.
+
+    The check examines the runs that were surely due on any candidate since the checkpoint, the runs that it
+    has deferred before, and `remembered_runs`. The remembered runs were due according to the line history,
+    although the nodes' files are newer. For each run, the first row that fits decides:
 
         no node has a line for that time any more               dropped: the line was moved or removed
         it ran, or its absence proves nothing                   dropped: see `_is_accounted_for`
@@ -220,10 +226,11 @@ def check_schedule(
     due = yield from _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
     missed, deferred, deferred_jobs = [], list[DueRun](), set[str]()
     runs = dict.fromkeys((*checkpoint.deferred, *remembered_runs, *due))
-    # A file that is newer than a run suggests a rollout, but every new machine has such a file. Deferring its
-    # runs could use up their `LEADER_CATCH_UP`. The cluster had a remembered run's line at the time, and all
-    # candidates have it now, so the run is judged like a due one. A deferred run stays deferred, because the
-    # leader that had other lines may have left since.
+    # A remembered run is judged like a due one, although the nodes' files are newer than the run. A newer
+    # file suggests a rollout, but every new machine has one too, and deferring the run could use up the delay
+    # that its `LEADER_CATCH_UP` allows. No rollout is in doubt here: the cluster had the line at the time of
+    # the run, and all candidates have it now. The exception is a run that is already deferred. That run stays
+    # deferred, because the leader that had other lines may have left since.
     undisputed = due.keys() | (set(remembered_runs) - set(checkpoint.deferred))
     since_ms = min((run.due_ms for run in runs), default=until_ms)
     # Searching all histories for each run would block the event loop when thousands are missed together.
