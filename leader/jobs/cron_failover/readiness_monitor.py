@@ -251,12 +251,14 @@ class CronReadinessMonitor:
     def _would_mislead_older_leader(self, election: str, state: CronReadiness, now: Instant) -> bool:
         """Return whether publishing this state could make a leader of 0.8 send a false alert.
 
-        Suppose that all lines are www-data's `is-leader` lines. web1 has 0.8 and finds no line, although its
-        cron runs them. If it leads and sees that web2 has lines, it tries to hand over. If it cannot, it
-        reports that its jobs have stopped. A dead node's last entry counts too, as after web2 has crashed.
+        Release 0.8 overlooks some lines that this release finds, such as www-data's `is-leader` lines. Let
+        those be the only lines, with 0.8 on node a and this release on node b. Node a finds no line, although
+        its cron runs them all. If node a leads and sees that b has lines, it tries to hand over. If the
+        hand-over is impossible, node a reports that its jobs have stopped. Node a also counts a dead node's
+        last entry, so this can happen even after b has crashed.
 
-        So this node hides its lines unless an upgraded node leads. If it leads itself, it publishes only a
-        fault, which is all that cron failover to another upgraded node needs.
+        So this node hides its lines unless an upgraded node leads. While this node leads, it publishes its
+        state only if that is a fault, which is all that cron failover to another upgraded node needs.
         """
         inventory = self._inventory.current.inventory
         if inventory is None or election not in inventory.elections_unknown_to_0_8:

@@ -25,7 +25,7 @@ MAX_BYTES = 1_000_000
 class SavedCronFailoverState:
     """The state for moving one election's leadership away from a broken cron, kept across agent restarts.
 
-    `evidence` holds the observations of this node's cron, and `handovers` tracks the resulting leader
+    `evidence` contains the observations of this node's cron, and `handovers` tracks the resulting leader
     changes. Both are updated in place.
     """
 

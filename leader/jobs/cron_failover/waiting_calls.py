@@ -1,9 +1,9 @@
 """The calls of `leader once` that a node announces, and the rule that makes one evidence of a silent cron.
 
 A hung cron still has a process. Its only symptom is that a follower calls a job and the leader does not.
-The obvious rule is to hand over whenever such a call has waited for a while. But the hand-over starts that
-call, and the leader may already have run the job at another time: after a random delay, or from an older
-crontab. The job would run twice.
+A waiting call alone does not prove a hung cron, though. The leader, node a, may have run the job at 1:55,
+from an older crontab or with another random delay, while node b calls it at 2:00. A hand-over to b would
+start b's waiting call, and the job would run twice.
 
 So a call is evidence only if both nodes are known to call the job together. Either both crontabs make it
 surely due, or it continues the pattern of their earlier calls (`call_pattern.py`).
@@ -169,11 +169,14 @@ def _continues_shared_runs(call: WaitingCall, pattern: JobCallPattern) -> bool:
     if not call.shared_minute_ms or not pattern.allows(call.tick_ms):
         return False
     last_minute_ms = minute_of(pattern.last_call_ms)
-    # This node's cron has omitted runs that another leader started, as when it regains the leadership with
-    # cron still dead. Those runs show only the others' schedule, so this node must know its own interval.
+    # This node's last call is older than the caller's last shared run. That happens if this node's cron died
+    # after its call of 2:00, another leader started the runs of 2:05 and 2:10, and this node now leads again
+    # with cron still dead. Those two runs show only the other nodes' schedule. So this node must know an
+    # interval from its own calls, and its last call must have been a shared run.
     if last_minute_ms < call.shared_minute_ms:
         return bool(pattern.period_ms) and last_minute_ms == pattern.shared_minute_ms
-    # After a later call of its own, this node may already have started the run that the caller waits for.
+    # If this node has called the job since the last shared run, that call may already have started the run
+    # for which the caller waits.
     return last_minute_ms == call.shared_minute_ms
 
 

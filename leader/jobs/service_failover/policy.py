@@ -10,11 +10,14 @@
 
 No rule changes eligibility or rank, so none leaves an election without a leader, and safety depends on none.
 
-A node on which a service fails is marked for an hour (`guards/restart_policy.py`). The obvious rule is never
-to hand over to a marked node. But a short outage of a database marks every node that is tried, and the
-service could then not move for an hour. So a stable run forgives the older marks. It cannot simply erase
-them: it does not show that the other nodes work, so a broken one would be tried again after every stable
-minute.
+A node on which a service fails is marked for an hour (`guards/restart_policy.py`), and a mark normally keeps
+the node from being a successor. Rule 5 exists because the fault may lie elsewhere. During a short outage of a
+database, the service fails on nodes a, b and c in turn, and all three are marked. The database returns, and
+the service runs on c. If c then breaks, the marks of a and b would keep the service from moving for the rest
+of the hour. So a stable run on c forgives the older marks of a and b.
+
+A forgiven mark is not erased, because the run on c does not show that a and b work. If node a were really
+broken, erasing its mark would let it be tried again after every stable minute on c.
 
 Leadership still cannot cycle:
 
@@ -250,8 +253,9 @@ class ServiceHandoverPolicy:
     def _report_if_drained(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
         """Report a service as failing while a long drain keeps it stopped, since it then runs nowhere.
 
-        Older agents would ignore a new state, and say that all is well. The report ends with the drain, so it
-        neither marks this node nor causes a hand-over.
+        "Long" means more than `MAX_DRAINED_NS`. The report uses the state `FAILING`, because older agents
+        would ignore a new state and say that all is well. Unlike a real failure, this report ends with the
+        drain, so it neither marks this node nor causes a hand-over.
         """
         name = report.name
         if now - self._drained_since.get(name, now) <= MAX_DRAINED_NS:
@@ -263,8 +267,9 @@ class ServiceHandoverPolicy:
     def _report_with_leftover(self, report: ServiceReport, wall_ms: int) -> ServiceReport:
         """Report a service as failing if a drain has given up waiting for a process that it left behind.
 
-        That causes no hand-over. Nothing tells a process that ignores SIGTERM from a daemon that is finishing
-        its task, and a hand-over would kill both.
+        This report causes no hand-over. The leftover process may be ignoring SIGTERM, or may be a daemon that
+        is still finishing its task. The agent cannot tell which, and a hand-over would kill the process in
+        either case.
         """
         if not self._observed.term or self._observed.drain_phase is DrainPhase.STOPPING_SERVICES:
             return report
@@ -320,9 +325,10 @@ class ServiceHandoverPolicy:
     def _choose_successor(self, name: str, now: Instant) -> tuple[str, str]:
         """Return the node that should take over for a service, or else the reason why none does.
 
-        The service `name` is failing or absent on this leader. The obvious successor is the best-ranked node
-        that has it. But a hand-over moves all of the election's services and jobs. Suppose that web1 has only
-        the service `mail`, and web2 only `queue`. Each would hand over for the one that it lacks, forever.
+        The service `name` is failing or absent on this leader. Having that service does not make a node a
+        good successor, whatever its rank, because a hand-over moves all of the election's services and jobs.
+        If node a had only the service `mail`, and node b only `queue`, each would hand over to the other for
+        the service that it lacks, forever.
 
         So a successor must gain `name` and lose nothing: `_can_run` requires every service that works here,
         and `can_take_jobs` the scheduled jobs. Each hand-over then adds to the services that work, and only
@@ -332,7 +338,7 @@ class ServiceHandoverPolicy:
         are named only if some node could run the service.
         """
         observed = self._observed
-        # A drain ends in a hand-over of its own. An earlier one would stop the work that it waits for.
+        # A drain ends in a hand-over anyway. Handing over now would stop the work that the drain waits for.
         if observed.drain_phase:
             return "", ServiceMoveBlockReason.DRAIN
         # An operator chose this node although the service was down here, and a hand-over would undo that.
@@ -350,8 +356,9 @@ class ServiceHandoverPolicy:
         if observed.has_other_guards:
             return "", ServiceMoveBlockReason.GUARD
         able = list(filter(observed.can_take_jobs, able))
-        # Any of these is a gain. Prefer one that has every expected service, so that it need not hand over
-        # again, and among those one on which none has failed lately. Rank decides only within that group.
+        # Every node in `able` would run one more service than this leader. Prefer the nodes that have every
+        # expected service, since they need not hand over again. Among those, prefer the nodes on which no
+        # service has failed lately. Rank decides only within the best group that is not empty.
         complete = [other for other in able if self._has_all(other.node, self._expected_services())]
         unmarked = [other for other in complete if not self.missing_on(other.node)]
         successor = best_candidate(self._election, unmarked or complete or able)

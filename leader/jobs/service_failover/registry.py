@@ -19,7 +19,7 @@ _PRECEDENCE = (ServiceState.WAITING, ServiceState.FAILING, ServiceState.RUNNING)
 
 
 class LocalServiceRegistry:
-    """Holds one report for each open connection of `leader run --service`."""
+    """Contains one report for each open connection of `leader run --service`."""
 
     def __init__(self, runtime: Path, socket: Path) -> None:
         self.listeners: list[Callable[[], None]] = []
