@@ -56,7 +56,7 @@ def is_large_clock_step(step_ms: int, gap_ms: int) -> bool:
     would repeat that run. Its start would then be mistaken for the next run.
 
     Such a call is dropped. It records no miss, which would have the wrong time too. The agent checks while it
-    holds the request, and the client between requests.
+    keeps the request pending, and the client between requests.
     """
     return abs(step_ms) >= max(gap_ms, MAX_CLOCK_LAG_MS)
 

@@ -2,7 +2,7 @@
 
 Doubt is local: a line that was understood is usable, whatever else the scan could not read. Only conclusions
 from the absence of a line need a complete scan. A stale or failed scan, an unrecognised scheduler or an older
-agent causes no hand-over and no alert. An inventory holds no command text, because it can contain secrets.
+agent causes no hand-over and no alert. An inventory has no command text, because that can contain secrets.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -216,7 +216,7 @@ class CrontabInventory:
 
     @property
     def has_failed(self) -> bool:
-        """Whether the last crontab scan failed. If so, the fields hold earlier results or default values."""
+        """Whether the last crontab scan failed. If so, the fields have earlier results or default values."""
         return CrontabIssue(IncompleteScanReason.FAILED) in self.scan_errors
 
     @cached_property

@@ -1,7 +1,7 @@
 """The persistent history of one job, as a value that any node may extend and that merges in any order.
 
-The runs in `runs.py` decide claims, and vanish with a Redis server's data. A history also holds skipped and
-manual runs. It always keeps the running runs, the last success and the last failure. Times are Unix
+The runs in `runs.py` decide claims, and vanish with a Redis server's data. A history also contains skipped
+and manual runs. It always keeps the running runs, the last success and the last failure. Times are Unix
 milliseconds.
 """
 
@@ -100,10 +100,12 @@ class JobHistoryEntry(NamedTuple):
     def is_cancelled(self) -> bool:
         """Whether an operator ended this manual run with Ctrl-C, or the run's wait was cancelled.
 
-        A new state or field would be the obvious mark, but released agents reject both. The run's details
-        have the cause, but they travel separately, and can be evicted.
-        So the mark is the exit code: only after Ctrl-C does a stopped run keep the code of its command, and
-        a cancelled wait has a code of its own.
+        The exit code of a stopped run marks both cases. A cancelled wait has `CANCELLED_WAIT_CODE`. Only
+        after Ctrl-C does a stopped run keep the code of its command, so a manual run counts as cancelled if
+        its code is neither 0 nor `STOPPED_EXIT_CODE`.
+
+        There is no better place for the mark. Released agents reject a new state or field. The run's details
+        have the cause, but they are replicated separately, and can be evicted.
         """
         if self.state != RunState.STOPPED:
             return False
@@ -281,7 +283,7 @@ class JobHistory:
         return not self.running and all(now_ms - run.ended_ms > JOB_EXPIRY_MS for run in self.runs)
 
     def covers(self, at_ms: int, now_ms: int) -> bool:
-        """Return whether the history reaches back far enough to hold a start or skip from `at_ms`."""
+        """Return whether the history reaches back far enough to contain a start or skip from `at_ms`."""
         # Entries from a clock that was ahead say nothing about how far back the history reaches.
         if at_ms <= self.trimmed_ms <= now_ms:
             return False

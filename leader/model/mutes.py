@@ -1,4 +1,4 @@
-"""Mutes, which hold back the delivery of alerts during planned work. Times are Unix milliseconds."""
+"""Mutes, which suppress the delivery of alerts during planned work. Times are Unix milliseconds."""
 
 from collections.abc import Sequence
 

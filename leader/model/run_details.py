@@ -1,4 +1,4 @@
-"""The facts about a run that its history entry cannot hold.
+"""The facts about a run that its history entry cannot contain.
 
 `jobs/history/run_control.py` shares the details of its result, and `jobs/history/tickets.py` its ticket.
 """
@@ -49,7 +49,7 @@ class RunTicket(NamedTuple):
     has_ended: bool = False
     """Whether the run's own node has seen it end, or has been silent for ten minutes."""
     held_until_ms: int = 0
-    """Until when the run keeps its lock and is not repeated, because its agent has stopped cleanly."""
+    """Until when a cleanly stopped agent has reserved the run, which keeps its lock and is not rerun."""
 
     lock: str = ""
     """For `LEADER_OVERLAP=wait` it is `job:election`, which no user can choose."""

@@ -1,8 +1,9 @@
 """The runs for which `leader job disable --all --wait` waits.
 
-The obvious rule is to wait for the runs that are recorded as running. But a command continues while its agent
-is down or cut off, and the other nodes mark its run as interrupted after a few leases. So an interrupted run
-counts too, until its own node has had the time to confirm the end.
+These include some runs that are recorded as interrupted, because a command continues while its agent is down
+or cut off. Node a is running a backup when its agent crashes. After a few leases, the other nodes mark the
+run as interrupted, although the backup is still writing. If only running runs counted, `--wait` would return
+at that point. So an interrupted run counts too, until its own node has had the time to confirm the end.
 """
 
 from collections.abc import Callable, Collection

@@ -1,7 +1,10 @@
 """The shared table of each waiting job's longest success, without the wait.
 
-A run's duration includes its wait for a parent or a lock, so one long wait would delay all later alerts about
-a stuck run. The history cannot hold a corrected value: each merge restores it from the runs' durations.
+A run's duration includes its wait for a parent or a lock, and a run counts as stuck only after twice the
+job's longest success. So if a command of 5 minutes once waited 3 hours, every later alert about a stuck run
+would take over 6 hours. The history cannot store a corrected value, because each merge computes the longest
+success from the runs' durations again.
+
 The key is `job:election`, and the value is in milliseconds.
 """
 

@@ -79,7 +79,9 @@ class JobHistoryMaintainer:
     def _mark_newly_listed_jobs(self) -> None:
         """Record that a job is in a crontab, if it has run before a scan found its line.
 
-        It would otherwise count as started outside cron, and its removal would never end its alert.
+        A line that is added just before 2:00 can run at 2:00, before a scan has found it. That run is
+        recorded as started outside cron. If the run failed and the record stayed uncorrected, removing the
+        line from the crontab would never end the job's alert.
         """
         listed = self._history.crontabs.job_keys()
         if listed is self._listed_jobs or not self._history.has_synced:

@@ -55,10 +55,13 @@ class _RunOwner:
 class LocalRunOwners:
     """The users whom this agent saw claim their runs, and their stop requests.
 
-    The obvious way is to note who was granted a run, and to let that user write a shared stop request. But
-    run IDs are public, and a claim that repeats one is granted again, even by the next leader. Any user could
-    then have root's guard kill its command. So a run has an owner only while all of its claims and
-    connections here come from one user, and an owner's request never leaves this agent.
+    A granted claim does not prove that a user owns a run. Run IDs are public, and a claim that repeats an ID
+    is granted again, even by the next leader. So user alice could repeat the ID of root's backup and be
+    granted the run. If that let her write a shared stop request, root's guard would kill the backup.
+
+    Two rules prevent this. A run has an owner only while all of its claims and connections on this agent come
+    from one user, so alice gains nothing on the backup's node. And an owner's stop request never leaves this
+    agent, so she gains nothing by claiming the ID on another node.
     """
 
     def __init__(self, is_active: Callable[[RunKey], bool]) -> None:

@@ -71,9 +71,11 @@ def decode_number(value: object) -> int:
 def encode_run(run: JobHistoryEntry) -> tuple[object, ...]:
     """Return the stored values of a history entry.
 
-    `is_first_start` should be a further value, but released agents reject a longer entry. Another table could
-    hold it, but that would cost each run a write, and the mark could arrive later than its run. Released
-    agents use only the truth of `in_crontab`, so the mark is its type: 0 or 1 instead of false or true.
+    `is_first_start` is encoded in the type of `in_crontab`: a first start stores 0 or 1, and any other run
+    stores false or true. Released agents only test whether `in_crontab` is truthy, so they read both forms.
+
+    A value of its own is impossible, because released agents reject a longer entry. Another table could store
+    the mark, but that would cost each run a write, and the mark could arrive later than its run.
     """
     *values, in_crontab, streak, is_first_start = run
     return *values, int(in_crontab) if is_first_start else in_crontab, streak

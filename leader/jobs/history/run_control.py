@@ -1,4 +1,4 @@
-"""The shared state of runs that their history entries cannot hold: stop requests, and details of runs.
+"""The shared state of runs that their history entries cannot contain: stop requests, and details of runs.
 
 Released agents reject unknown fields in a history, so this state has two tables of its own. Each record is a
 JSON array under the key `job:election`, and the last write wins.
@@ -225,9 +225,10 @@ class JobRunControl:
     ) -> None:
         """Record the `StopCause` of a stopped run, and whether a failure is below `LEADER_ALERT_AFTER`.
 
-        The obvious way is to store the threshold, and to count the failures whenever problems are listed.
-        But later runs push the first failures out of the history, and a series that had reached its
-        threshold would then fall below it. So the failures are counted once, when the run ends.
+        The failures in a row are counted once, when the run ends, and a run below the threshold is marked as
+        tolerated. Counting them whenever problems are listed, against a stored threshold, would be unstable.
+        With `LEADER_ALERT_AFTER=3`, the third failure raises an alert. Later runs, such as missed ones, then
+        push the first failures out of the history, and the count would fall below 3 without any success.
 
         The threshold comes from the guard, so it also works outside crontabs. If the mark of a tolerated run
         is lost, its failure raises an alert.

@@ -13,7 +13,7 @@ from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
 MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)
-"""As many runs as a full cache holds: the starts and the missed runs of every job."""
+"""As many runs as a full cache contains: the starts and the missed runs of every job."""
 
 
 class RunOutcomeCounter:

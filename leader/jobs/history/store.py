@@ -269,7 +269,9 @@ class JobHistoryStore:
         start = next((run for run in runs if run.is_late and run.is_scheduled_start), None)
         if start is None:
             return None
-        # Cron's call has the settings of its line, and during a deploy that line may lack this one.
+        # Cron's call has the settings of its line. So a call without `LEADER_CATCH_UP` is not cron's if all
+        # of this node's lines for the job have that setting. During a deploy, a line may lack the setting,
+        # and the call may then be cron's after all.
         if not request.has_catch_up and not self.crontabs.has_line_without_catch_up(request.job_key):
             return None
         until_ms = request.tick_ms + MAX_CLOCK_LAG_MS  # the call of the next run may be slightly early

@@ -81,7 +81,7 @@ class RunTicketStore:
         self._deferred: dict[str, Callable[[], None]] = {}
         """By run ID, a write that waits for the first sync. Earlier, it could undo a newer record."""
         self._held_nonces: set[str] = set()
-        """The runs that this agent itself has held, as it stops."""
+        """The runs for which this agent itself has written a reservation, as it stops."""
         records.first_sync_listeners.append(self._write_deferred)
 
     # Queries.
@@ -123,7 +123,7 @@ class RunTicketStore:
             self._table.amend(name, tuple(ticket._replace(has_ended=True) for ticket in self._table[name]))
 
     def end_holds(self, node: str) -> None:
-        """Undo `hold` for a node that will not return. Any later write of that node prevails."""
+        """Clear the reservations of a node that will not return. Any later write of that node prevails."""
         for name, tickets in tuple(self._open.items()):
             if name.endswith(f":{node}") and any(ticket.held_until_ms for ticket in tickets):
                 self._table.amend(name, tuple(each._replace(held_until_ms=0) for each in self._table[name]))
@@ -165,7 +165,7 @@ class RunTicketStore:
             self._put(key, run, ticket._replace(rerun_ms=0))
 
     def hold(self, run: RunRecord, until_ms: int) -> None:
-        """Record that a run's command outlives this agent."""
+        """Reserve a run's lock and rerun until `until_ms`, because its command outlives this agent."""
         key, entry = (run.job, run.election), JobHistoryEntry.from_record(run)
         if ticket := self.find(key, entry):
             self._held_nonces.add(run.nonce)
@@ -182,9 +182,12 @@ class RunTicketStore:
             self._put(key, entry, ticket._replace(has_ended=True))
 
     def reopen(self, key: JobKey, run: JobHistoryEntry) -> None:
-        """Undo `end_for_lost_node`, and an earlier agent's `hold`, for a run that is still active."""
+        """Undo `end_for_lost_node`, and an earlier agent's reservation, for a run that is still active."""
         if self._records.is_first_sync_over and (ticket := self.find(key, run)):
-            # Until the run is marked as running again, only its hold may be preventing a rerun.
+            # Clear the reservation (`held_until_ms`) only once the history shows the run as running again.
+            # While the run is marked as interrupted, the reservation may be all that prevents a rerun beside
+            # the command. A reservation that this agent has made itself stays, because this agent is
+            # stopping.
             is_running = any(each.nonce == run.nonce for each in self._history_of(key).running)
             if is_running and run.nonce not in self._held_nonces:
                 ticket = ticket._replace(held_until_ms=0)
@@ -202,7 +205,9 @@ class RunTicketStore:
         tickets = changed, *(ticket for ticket in self._table.get(name, ()) if ticket.nonce != run.nonce)
         ended = [ticket for ticket in tickets if ticket.has_ended]
         unended = sorted((ticket for ticket in tickets if not ticket.has_ended), key=_retention_order)
-        # Only its ticket may show that a run never started, so that one stays while there is room.
+        # If a run ended while it was still waiting, its ticket may be the only evidence that the command
+        # never started. So such a ticket is kept beyond `MAX_ENDED_TICKETS`, for as long as the history has
+        # the run and the record has room.
         history = self._history_of(key)
         unstarted = (
             each for each in ended[MAX_ENDED_TICKETS:] if each.is_waiting and history.find(each.nonce)

@@ -1,7 +1,7 @@
 """The file with the daily totals of all jobs. Each line has `job:election`, a tab and a JSON array.
 
-The agent also holds the totals in this encoding. It is several times smaller than the decoded objects, and
-loading or saving the file needs no JSON work.
+The agent also keeps the totals in memory in this encoding. It is several times smaller than the decoded
+objects, and loading or saving the file needs no JSON work.
 """
 
 import json
@@ -21,7 +21,7 @@ from leader.jobs.history.records import decode_number, decode_run, encode_run, r
 from leader.model.runs import JobKey
 
 MAX_FILE_LINES = 2 * MAX_JOBS
-"""The history holds running jobs in addition to `MAX_JOBS`."""
+"""The history contains running jobs in addition to `MAX_JOBS`."""
 MAX_LINE_CHARS = 16_000
 
 

@@ -63,13 +63,16 @@ class ParentWait:
     def _check_parent(self, run: JobHistoryEntry, name: str) -> Obstacle | None:
         """Return None if this parent has succeeded, or else why the run must wait or end.
 
-        The hard case is a parent whose run is unknown. The obvious rule takes that for a failure. But when
-        both lines are due together, cron may call the parent second, and an interrupted run may still report
-        its result. Waiting forever is wrong too: a missed parent would block the child without any failure.
+        A parent whose run is unknown counts as failed only after `UNKNOWN_TIMEOUT_NS` (2 minutes). Failing at
+        once would be wrong: when both lines are due at 2:00, cron may call the parent second, and an
+        interrupted run may still report its result. Waiting forever would be wrong too: a missed parent would
+        block the child without any failure.
 
-        So an unknown parent gets a timeout. It counts only while the state stays unknown without a break, and
-        while no late start is expected, which has a deadline of its own. A running parent gets none, since a
-        job may take any time. That is why a cycle must be detected: its runs all count as running.
+        The timeout runs only while the state stays unknown without a break. It does not run while a late
+        start of the parent is expected, because a late start has a deadline of its own.
+
+        A running parent gets no timeout, since a job may take any time. A cycle must therefore be detected:
+        if two jobs need each other, both waiting runs count as running, and would wait forever.
         """
         key, now = self._find_job(name, self._key[1]), clock.now_ns()
         if key == self._key:

@@ -1,8 +1,10 @@
 """The rules by which a waiting run is cancelled, and by which its parent counts as successful.
 
-The obvious test of a parent is its last result. But that is yesterday's success if today's run was missed, or
-if both lines are due in the same minute and cron calls the parent second. So the parent's schedule selects
-the run that must have succeeded. Times are Unix milliseconds.
+A parent's schedule selects the run that must have succeeded. If a dump is due daily at 2:00, the report of
+3:00 needs today's dump. The dump's last result would not do, since that is yesterday's success if today's run
+was missed. The same happens if both lines are due in the same minute, and cron calls the parent second.
+
+Times are Unix milliseconds.
 """
 
 from collections.abc import Sequence
@@ -79,8 +81,9 @@ def nearer_run_ms(parent: JobHistory, due_ms: int, tick_ms: int) -> int | None:
     Suppose that a report is due at 2:00, and its two parents at 2:00 and 2:01. The second parent was last due
     yesterday. But when the first one ends, today's run of the second is replacing yesterday's data.
 
-    The obvious rule is to need the parent's latest run. A frequent parent would then starve its child.
-    So only its next run counts, and only if that is nearer to the child's time `tick_ms` than `due_ms` is.
+    So the report needs today's run of 2:01. In general, the parent's next run counts if it is nearer to the
+    child's time `tick_ms` than `due_ms` is: here one minute, against almost a day. No run after that one
+    counts. If the child always needed the latest run, a frequent parent could keep it waiting forever.
     """
     child = _scheduled_minute(tick_ms)
     nearer = range(child + 1, child + (child - _scheduled_minute(due_ms)))
@@ -100,14 +103,17 @@ def moved_run_ms(
 ) -> int | None:
     """Return when a parent ran instead of at `due_ms`, given that its `lines` are newer than that time.
 
-    Suppose that a dump ran at 2:00, and a deploy at 4:00 moves it to 3:00. No run of 3:00 was ever owed.
+    A daily dump ran at 2:00, and a deploy at 4:00 moves it to 3:00. No run of 3:00 was ever owed today, so a
+    child at 7:00 must accept the run of 2:00.
 
-    The obvious rule is to need the last run of any parent with a new line. But every line looks new on a new
-    machine, where yesterday's success would then stand in for a missed run. So the history must show the
-    move: the last run lies between two times of the new schedule.
+    A new line alone does not prove a move. Every line looks new on a new machine, where yesterday's success
+    would then stand in for a missed run. So the history must show the move: the parent's last run lies
+    between two times of the new schedule, here between yesterday's 3:00 and today's.
 
-    That is also true of yesterday's run, if a move to an earlier time has skipped today's. So the run must be
-    nearer to `due_ms` than to the previous time, or be newer than the child's previous time.
+    That is not enough if the deploy moves the dump from 6:00 to 3:00, which skips today's run. Yesterday's
+    run of 6:00 lies between the same two times, but yesterday's child has already used it. So the last run
+    must also be nearer to `due_ms` than to the parent's previous time, or be newer than the child's previous
+    time.
     """
     last_ms = next((run.tick_ms for run in parent.runs if not run.is_manual), 0)
     previous_ms = latest_due_ms(lines, due_ms - MINUTE_MS) or 0
@@ -141,9 +147,10 @@ def _was_active(run: JobHistoryEntry, at_ms: int) -> bool:
 def unscheduled_parent_state(parent: JobHistory, child: JobHistory, called_ms: int) -> ParentState:
     """Return the state of a parent without a known schedule, such as one that a timer starts.
 
-    No due time selects the run that is needed. The obvious substitute is the parent's last success. But if
-    its timer has stopped, that one success would start the child every day. And if the parent has run again
-    since, its output may be half replaced. So a success counts only if both of these hold:
+    No due time selects the run that is needed, and the parent's last success is not always good enough. If
+    the parent's timer stopped on Monday, Monday's success would start the child on every later day. And if
+    the parent has run again since that success, its output may be half replaced. So a success counts only if
+    both of these are true:
 
     - It ended after the child's last success, so the child has not used it yet.
     - It is the parent's latest run as of the child's call, or a later run. A call up to one gap after the

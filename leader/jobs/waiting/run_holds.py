@@ -1,10 +1,13 @@
-"""The hold that a stopping agent leaves on the locks and reruns of its running commands.
+"""The reservation that a stopping agent leaves on the locks and reruns of its running commands.
 
-A silent node soon loses its locks, because it has probably crashed. An agent that is stopped knows better:
-its commands continue. So it marks their tickets, and the other nodes wait longer.
+A silent node loses its locks after a few leases, because it has probably crashed. But an agent that is
+stopped cleanly knows that its commands continue. If node a's agent is stopped at 2:10 during a backup, node b
+must neither take the backup's lock nor repeat the run. So the agent writes a reservation until 2:20 into the
+run's ticket, and the other nodes wait that long for the agent's return. `HOLD_MS`, `held_until_ms` and the
+functions below refer to this reservation.
 
-The obvious rule is to do so at every clean stop. But in a shutdown, too, the agent stops before the commands
-are killed. Their locks and reruns would then wait for nothing.
+The agent reserves nothing if its machine seems to be shutting down. In a shutdown, too, the agent stops
+first, but the commands are killed soon afterwards. Their locks and reruns would then wait for nothing.
 """
 
 from collections.abc import Collection
@@ -26,14 +29,14 @@ HOLD_MS = 10 * MINUTE_MS
 async def hold_running_commands(
     history: JobHistoryStore, node: str, lost_nonces: Collection[str], *, uses_cron: bool
 ) -> bool:
-    """Hold this node's runs, except those that have lost their guard. Return whether there are any."""
+    """Write reservations for this node's runs that still have a guard. Return whether any run needs one."""
     own = (run for run in history.tickets.open_runs() if run.node == node and run.nonce not in lost_nonces)
     runs = [run for run in own if _needs_hold(history, run)]
     if not runs:
         return False
     extra = {"fields": {"jobs": list_names(sorted({run.job for run in runs}))}}
     if await may_be_shutting_down(uses_cron=uses_cron):
-        until_ms = 0  # the previous agent's hold may still stand
+        until_ms = 0  # the previous agent's reservation may still stand
         log.info("the machine seems to be shutting down, so no lock or rerun waits for it", extra=extra)
     else:
         until_ms = clock.wall_ms() + HOLD_MS

@@ -1,10 +1,13 @@
 """The decision when the command of a claimed run may start.
 
-The obvious way is to let the leader hand out locks. But a run stays on its node after a hand-over, and jobs
-of different elections can share a lock. So each node decides for its own runs: it marks a ticket as active on
-a majority, then reads all tickets from that majority, and starts the run only if no rival shows.
-Two majorities share a server, so of two rivals at least one sees the other. If both do, both go back to the
-queue, where the earlier call is first.
+Each node decides for its own runs. The leader cannot hand out the locks, because a run stays on its node
+after a hand-over, and jobs of different elections can share a lock.
+
+To take a lock, a node marks the run's ticket as active on a majority of the Redis servers. It then reads all
+tickets from that majority, and starts the run only if it finds no rival for the lock. When nodes a and b do
+this at the same time, their majorities share a server. Whichever node wrote to that server second reads the
+other's ticket there, so they cannot both start. If each sees the other, both runs go back to the queue, where
+the earlier call is first.
 
 A lock is thus a ticket that its node has not ended. It is not a lease: nothing stops the command of a silent
 node, just as with `LEADER_OVERLAP=skip`. `jobs/waiting/run_holds.py` extends it when an agent stops cleanly.
@@ -143,19 +146,20 @@ class RunTurnService:
     def _recheck(self, request: TurnRequest, run: JobHistoryEntry, wait: _WaitState) -> None:
         """Wake a guard if its answer has changed.
 
-        The obvious way is to let each guard poll often. But with hundreds of waiting guards, those requests
-        would overload the agent. Events alone do not suffice either: a parent's timeout or a node's silence
-        changes the answer without any. So guards poll rarely, and this timer repeats the local checks
-        between.
+        Guards poll rarely, because frequent requests from hundreds of waiting guards would overload the
+        agent. Between two polls, this timer repeats the local checks every `RECHECK_INTERVAL_S`. Events could
+        not replace the timer: a parent's timeout or a node's silence changes the answer without any event.
 
-        It never grants the turn. The guard may be suspended, and would then hold a lock without running. Only
-        `decide` does so, for a guard that is asking and after reading a majority. A needless wake-up
-        therefore costs one request, and a lost one delays the run until the next poll.
+        The timer never grants the turn. The guard may be suspended, and would then hold a lock without
+        running. Only `decide` grants the turn, to a guard that is asking and after reading a majority. A
+        needless wake-up therefore costs one request, and a lost one delays the run until the next poll.
         """
         with self._faults.contain(request.run.job):
             if clock.now_ns() - wait.asked_at > POLL_TIMEOUT_NS:
-                # A suspended guard must not block a free lock, and only this stage waits outside the queue.
-                # Its next request restores its place, which depends on the time of its call, and this timer.
+                # The guard has stopped asking, as after Ctrl-Z. At the head of the queue, it would keep later
+                # runs from taking a free lock. So its ticket moves to `AWAITING_PARENTS`, the only stage that
+                # waits outside the queue. The guard's next request restarts this timer, and returns the
+                # ticket to its old place, because the queue is sorted by call time.
                 if self._tickets.get(request.key, run).stage == RunStage.QUEUED:
                     self._tickets.set_stage(request.key, run, RunStage.AWAITING_PARENTS)
                 return
@@ -253,8 +257,10 @@ class RunTurnService:
     def _keeps_its_place(self, entry: LockQueueEntry) -> bool:
         """Return whether a ticket that its node has not ended still counts.
 
-        The obvious test is whether the history shows its run as running. But the ticket can arrive first, and
-        a node that returns from a partition is still running a command that is marked as interrupted.
+        A ticket can count although the history does not show its run as running. The ticket of a new run can
+        reach this node before the run's history entry does. And a node that returns from a partition is still
+        running a command that the others have marked as interrupted. In both cases, ignoring the ticket would
+        let a second run take the lock.
         """
         run = self._history.find_run(entry.key, entry.ticket.nonce)
         if run and run.state in FINISHED_STATES:
