@@ -81,8 +81,8 @@ def _in_command_list(
 ) -> Iterator[IncompleteCrontabGuard]:
     """Yield the first leadership check in `commands` that fails to protect a later command.
 
-    `executed` holds the IDs of the commands that may run on both the leader and other nodes. Nested command
-    lists, such as the body of an `if`, are searched in the same way.
+    `executed` contains the IDs of the commands that may run on both the leader and other nodes. Nested
+    command lists, such as the body of an `if`, are searched in the same way.
     """
     pipelines = commands.pipelines
     for compound in (
@@ -171,8 +171,8 @@ def _has_unguarded_effect(
 ) -> bool:
     """Return whether the shell command `simple` may have side effects regardless of leadership.
 
-    `executed` holds the IDs of the commands that may run on both the leader and other nodes. If the command
-    reads a job's output (`is_piped`), filters such as `grep` count as harmless.
+    `executed` contains the IDs of the commands that may run on both the leader and other nodes. If the
+    command reads a job's output (`is_piped`), filters such as `grep` count as harmless.
     """
     programs = [word for word in simple.words if "=" not in word.text]
     if id(simple) not in executed or id(simple) in script.calls or not programs:
@@ -249,7 +249,7 @@ class _ShellSimulator:
     def _if(self, script: ParsedShellLine, lists: list[ShellCommandList]) -> frozenset[int]:
         """Simulate a shell `if` statement, and return its possible exit codes.
 
-        `lists` holds each condition followed by its branch, and then the `else` branch if there is one.
+        `lists` contains each condition followed by its branch, and then the `else` branch if there is one.
         """
         if not lists:
             return OK

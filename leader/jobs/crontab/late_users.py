@@ -1,6 +1,6 @@
 """Detect users who were created only after cron had read a crontab that names them.
 
-No file records when a user was created. /etc/passwd- holds the state before the last change, so only the
+No file records when a user was created. /etc/passwd- contains the state before the last change, so only the
 users of that change are detected.
 """
 

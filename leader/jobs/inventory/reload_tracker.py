@@ -2,7 +2,7 @@
 
 A scan shows the files, but cron runs the table that it has loaded, and it overlooks some changes
 (`crontab_versions.py`). That table cannot be read. So each file has a list of the earlier versions that cron
-may hold, and is *unloaded* while one of them has other guarded lines. It uses no I/O.
+may still use, and is *unloaded* while one of them has other guarded lines. It uses no I/O.
 
 Waiting to see which line cron calls would not do: an old line could run before a power cut, and the new one
 start late after it.
@@ -51,14 +51,14 @@ class CronProcess(NamedTuple):
 
 @immutable
 class TrackedCrontab:
-    """A file's last scanned version, and the earlier ones that cron may hold."""
+    """A file's last scanned version, and the earlier ones that cron may still use."""
 
     version: CrontabVersion
     lines: LoadedLines
     earlier: tuple[LoadedLines, ...] = ()
 
     def outdated_lines(self, loaded_ms: int, now_ms: int) -> list[LoadedLines]:
-        """Return the versions with other lines that cron may hold even after its next check."""
+        """Return the versions with other lines that cron may still use even after its next check."""
         kept = self._after_check() if self._checked_ms(loaded_ms, now_ms) else self.earlier
         return [lines for lines in kept if lines.digest != self.lines.digest]
 
@@ -168,7 +168,7 @@ def _next_version(
         is_absent = version.identity == ABSENT
         return TrackedCrontab(last.version if is_absent else version, lines, tuple(earlier))
     distinct = list(dict.fromkeys((*last.settled(loaded_ms, version.changed_ms).earlier, last.lines)))
-    del distinct[1 : 1 - MAX_EARLIER_VERSIONS]  # a cron that overlooks every change holds the oldest
+    del distinct[1 : 1 - MAX_EARLIER_VERSIONS]  # a cron that overlooks every change uses the oldest
     return TrackedCrontab(version, lines, tuple(distinct))
 
 
@@ -224,7 +224,7 @@ def _with_findings(
 
 
 def _shortened(names: Iterable[str]) -> list[str]:
-    """Return the sorted paths, or their directories if the list of findings could not hold them."""
+    """Return the sorted paths, or their directories if the list of findings could not contain them."""
     paths = sorted(names)
     if len(paths) <= MAX_ISSUES // 2:
         return paths

@@ -29,8 +29,8 @@ class RedisCronInventoryStore:
     ) -> None:
         """Store `text`, this node's serialized list of cron jobs, under its content hash `digest`.
 
-        `used` holds the hashes of the lists that nodes still refer to. Any other stored list is deleted once
-        two consecutive calls have found it unused.
+        `used` contains the hashes of the lists that nodes still refer to. Any other stored list is deleted
+        once two consecutive calls have found it unused.
         """
         exists, index = raise_on_error(
             await connection.execute_pipeline(("HEXISTS", self._key, digest), ("HGETALL", self._index_key))

@@ -1,10 +1,11 @@
 """The periods for which a log has every change of the job histories, and how a lost change is noticed.
 
-The obvious rule is that a log covers the time in which its agent ran and was connected. That is wrong in
-both directions. After a reload of all nodes it shows a gap, although the histories still hold every run.
-And a frozen agent, or one whose messages were lost, overlooks runs while it believes that it is connected.
+A log stays complete until a job's history has dropped a run that the log never saw. The time in which the
+agent ran and was connected would be the wrong measure, in both directions:
 
-So the histories themselves decide: a log stays complete until a history has dropped a run that it never saw.
+- A reload of all nodes interrupts that time, but loses nothing, since the histories still contain every run.
+- An agent that is frozen, or whose messages are lost, overlooks runs while it believes that it is connected.
+  After 15 minutes of that, a minutely job has run 15 times, and its history has only the last ten or so.
 """
 
 from collections.abc import Iterable

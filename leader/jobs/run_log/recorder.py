@@ -36,7 +36,7 @@ class RunRecorder:
     """The owner of `runs-CLUSTER.db`.
 
     After any failure of the file, it forgets what it has seen and begins again, as after a restart: it reads
-    the covered periods, and then all histories. Runs that those no longer hold leave a gap.
+    the covered periods, and then all histories. Runs that those no longer contain leave a gap.
     """
 
     def __init__(

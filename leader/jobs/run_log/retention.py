@@ -1,7 +1,8 @@
 """Trimming a table in fair shares.
 
-Dropping the oldest rows is the obvious rule, but 500 minutely jobs would then evict a nightly backup within a
-day. So the jobs that take most room lose their oldest rows first. A job's failures have a share of their own.
+The jobs that take most room lose their oldest rows first, so that frequent jobs cannot evict rare ones. 500
+minutely jobs make 720,000 runs a day, more than the log stores. If the oldest rows of all jobs went first, a
+nightly backup would be evicted within a day. A job's failures have a share of their own.
 """
 
 import os

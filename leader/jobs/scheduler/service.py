@@ -140,9 +140,11 @@ class Scheduler:
     def _drain(self) -> None:
         """Hand over and let the jobs finish, unless a second signal arrives or the agent exits.
 
-        The obvious order is to hand over first. But a deploy may stop all old replicas just after the minute,
-        and the new ones started too late to call it. So this node stays a candidate until its calls are
-        decided. It cannot lead for longer, because it will not call the next minute.
+        The hand-over waits until this node's calls of the current minute are decided, and the node stays a
+        candidate until then. A deploy may start the new replicas at 2:00:01, and stop all old ones at
+        2:00:02. The new replicas first call the lines of 2:01, so an immediate hand-over would lose the runs
+        of 2:00 that are not claimed yet. This node must not keep leading after that, because it will not call
+        the lines of 2:01.
         """
 
         def is_cancelled() -> bool:
@@ -163,13 +165,15 @@ class Scheduler:
     def _needs_leadership(self) -> bool:
         """Return whether a hand-over now could lose a run of the current minute.
 
-        The obvious test is whether a call is still to be made, or is waiting for the decision on its claim.
-        A command that has started no longer needs a leader.
+        A call needs the leadership while it is still to be made, or is waiting for the decision on its claim.
+        A command that has started normally needs no leader.
 
-        But in a line such as `leader is-leader && job`, the command asks again after the run was claimed.
-        After a hand-over it would get a no, while the other replicas skip the line because its run is taken.
-        That inner guard does not report when it has asked. So its line gets as long as a call may be delayed.
-        A clock that was set back before the due time ends this wait, instead of prolonging it.
+        The exception is a line such as `leader is-leader && job`, whose command asks again after the run was
+        claimed. If this node handed over between the claim and that question, `is-leader` would answer no.
+        The other replicas skip the line because its run is taken, so the job would run nowhere. The inner
+        guard does not report when it has asked. So such a line needs the leadership while it runs, for up to
+        `MAX_CALL_DELAY_MS` (30 s) after its due time. A clock that was set back before the due time ends this
+        wait, instead of prolonging it.
         """
         return bool(self._timetable.pending) or any(
             call.is_waiting

@@ -1,10 +1,12 @@
 """Count how often the scheduler was asked to stop. The first request lets the jobs finish, the second not.
 
-The obvious rule is to count the signals. But if a platform signals all processes, the scheduler gets that
-request twice: directly, and from the init process. So the two paths are counted apart, and the higher count
-applies. Two signals to process 1 are then still two requests, however close together.
+One request can arrive as two signals. If a platform sends SIGTERM to all processes of the container, the
+scheduler gets it directly, and again from the init process. Counting both would stop the jobs at the first
+request. So direct and forwarded signals are counted separately, and the higher count applies. Two signals to
+process 1 are then still two requests, however close together.
 
-Only our own init marks its copies. That of another init, such as tini, is recognized by its short delay.
+Only our own init process forwards a signal under another number (`FORWARDED_AS`). Another init, such as tini,
+forwards the same signal, so a repetition within `MAX_COPY_DELAY_NS` is ignored as a copy.
 """
 
 from collections import Counter

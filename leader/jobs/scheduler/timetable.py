@@ -66,10 +66,13 @@ class JumpedMinutes:
     """The minutes that a step forward of the clock has jumped over, in case that step is taken back.
 
     At 1:00 the clock jumps to 3:00, and soon returns. The line of 2:00 was never called, but 2:00 now looks
-    like a repeated time. The obvious rule is to call each repeated time that this replica has not called.
+    like a repeated time, at which a line with a fixed time is not called. This class remembers that 2:00 was
+    jumped over, so that the line is called after all.
 
-    But if the replica was frozen at 2:00, or its clock returns to an earlier time than the true one, another
-    replica has already had that run. So the uptime, which no step changes, must show that 2:00 is not over.
+    It is not enough that this replica has never called 2:00. The replica may have been frozen at 2:00, or its
+    clock may return to 1:30 when the true time is 2:30. In both cases, another replica has already started
+    that run. So a minute is remembered only while the uptime, which no step changes, shows that the minute is
+    not over.
     """
 
     def __init__(self) -> None:
@@ -119,12 +122,13 @@ class Timetable:
     def advance(self, now_ms: int, uptime_ms: int) -> ClockProgress:
         """Drop the calls that are too late, and add those of a minute that has just begun.
 
-        The obvious rule calls the lines whenever the minute differs from the previous reading's. But a clock
-        that is set back across the start of a minute would then call the previous minute again. Calling only
-        minutes that were never seen fails too: after a step back of an hour, nothing would run for an hour.
+        Two marks are needed, because the clock can be set back:
 
-        So there are two marks. `_minute_ms` follows the clock both ways, and a minute begins only when it
-        moves forwards. `_latest_minute_ms` stays ahead, and tells `_due_calls` that a minute is repeated.
+        - `_minute_ms` follows the clock both ways, and a minute begins only when this mark moves forwards. A
+          step from 2:00:05 back to 1:59:55 changes the minute, but must not call the lines of 1:59 again.
+        - `_latest_minute_ms` stays ahead, and tells `_due_calls` that a minute is repeated. The lines with a
+          wildcard in the minute or hour are still called in such a minute. If only new minutes were called,
+          nothing would run for an hour after a step from 3:00 back to 2:00.
         """
         expired: tuple[DueCall, ...] = ()
         # The clock may have moved either way. All pending calls are of one minute, since they expire before
