@@ -54,12 +54,12 @@ def merge_mutes(first: Iterable[MuteEntry], second: Iterable[MuteEntry]) -> Mute
 
 
 class MuteEffect(Enum):
-    """The treatment of an alert's next notification."""
+    """The treatment of an alert's next notification. `HOLD` suppresses it for now."""
 
     NONE = auto()
     HOLD = auto()
     COUNT = auto()
-    """The alert ended while it was held, so the receiver only gets a count of such alerts."""
+    """The alert ended while a mute suppressed it, so the receiver only gets a count of such alerts."""
 
 
 class MutePolicy:

@@ -1,4 +1,4 @@
-"""The one shared record that holds all mutes. Its decoder gets untrusted data.
+"""The one shared record that contains all mutes. Its decoder gets untrusted data.
 
 A record for each job would not fit into the one reply that lists the stamps of all records.
 """

@@ -136,7 +136,9 @@ class ForegroundJobRunner:
         command = JobCommand(self._program, tuple(argv), environment, self._terminal)
         processes.adopt_orphans()
         forwarded = {*FORWARDED, *(() if self._terminal is None else (signal.SIGTSTP,))} - self._ignored
-        # A shell that executes this program leaves it its own children, as in `leader once ... > >(logger)`.
+        # This process may already have children that are no part of the job. A shell that runs
+        # `leader once ... > >(logger)` starts `logger`, and then replaces itself with this program, which
+        # inherits that child.
         self._unrelated_children = processes.children()
         with _Pipe() as control, _Pipe() as report, SignalPipe(forwarded, outer_signals) as signals:
             self._supervisor = os.fork()

@@ -14,8 +14,8 @@ MAX_EXIT_CODE = 254
 class ParsedArguments:
     """A parsed command line.
 
-    `values` maps each given option to its value, which is "" for a flag. `positionals` holds the other
-    arguments before `--`, and `command` holds the words after `--`.
+    `values` maps each given option to its value, which is "" for a flag. `positionals` contains the other
+    arguments before `--`, and `command` contains the words after `--`.
     """
 
     def __init__(self) -> None:

@@ -107,12 +107,14 @@ class OutputChunkSender:
     def send_rest(self) -> None:
         """Post all remaining chunks, unless one of them times out.
 
-        When many jobs end together, the agent queues 32 chunks and refuses the others. Retries alone do not
-        solve that. An upload that sends its next chunk at once takes the place that it has just freed, so
-        the refused ones time out. And if those retry faster, the agent spends its time on refusing them.
+        When 500 jobs end together, the agent queues 32 chunks and refuses the others. Retries alone do not
+        solve that. An accepted upload that sends its next chunk at once takes the place that it has just
+        freed, so the refused uploads time out. If they retry faster, the agent spends its time on refusing
+        them.
 
-        So an upload pauses after each chunk, for a multiple of its time in the queue. It begins at full
-        speed, because in a container it has only as long as the guard waits.
+        So an upload pauses after each chunk, for `PAUSE_FACTOR` times as long as the request took: 1.5 s
+        after a request of 0.1 s. There are no pauses within the first `EXIT_TIMEOUT_S`, because in a
+        container the upload has only as long as the guard waits for it.
         """
         full_speed_until_ns = now_ns() + EXIT_TIMEOUT_S * SECOND_NS
         while (request_s := self._send_with_retries()) is not None and not self.is_finished:

@@ -5,7 +5,7 @@ whether the cluster still allows an attempt (`leader/jobs/history/retry_rules.py
 that only the guard can check. Only jobs with retries load it.
 
 Since all attempts are one run, overlap, gap and alerts need no rules for retries. The guard polls during the
-delay, so a cancelled retry holds up neither the alert nor a drain.
+delay, so a cancelled retry delays neither the alert nor a drain.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py

@@ -3,9 +3,10 @@
 It waits for leadership (`lease.py`), then runs the command under a supervisor (`foreground.py`).
 `service.py` has `--service`.
 
-This process also runs while it waits on a follower. So a systemd unit that cannot be wrapped is bound to
-`leader-held@` instead. That unit checks `is-leader` when it starts, or systemd would start it along with any
-unit that is bound to it.
+The process of `leader run` also exists on a follower, where it waits, so a unit that runs it is active on
+every node. A systemd unit whose command cannot be wrapped is therefore bound to the unit `leader-held@`,
+which is active only on the leader. `leader-held@` checks `is-leader` when it starts. Without that check,
+starting a bound unit by hand on a follower would start `leader-held@` too, and both would run there.
 """
 
 import os

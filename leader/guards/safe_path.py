@@ -31,7 +31,7 @@ class SafePathResolver:
         self._link_count = 0
 
     def open_parent(self, path: str, start: int | None = None) -> tuple[int, str]:
-        """Return an O_PATH descriptor of the directory that holds the file, and the file's name in it.
+        """Return an O_PATH descriptor of the directory that contains the file, and the file's name in it.
 
         The file need not exist. Open it with O_NOFOLLOW, since it may have become a symlink by then.
         A relative path starts at the directory `start`, or else at the working directory.

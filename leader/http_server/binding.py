@@ -114,7 +114,7 @@ def make_directory(directory: Path) -> None:
 
 
 def check_path_free(target: Path) -> None:
-    """Raise an error unless the path is free or holds a stale socket."""
+    """Raise an error unless the path is free or is a stale socket."""
     try:
         kind = target.lstat().st_mode
     except FileNotFoundError:

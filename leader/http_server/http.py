@@ -91,7 +91,7 @@ def sliced(request: HttpRequest, compute: Callable[[], Steps[HttpResponse]]) -> 
     with closing(compute()) as steps:
         if finished := run_slice(steps):
             return finished[0]
-    # A new computation starts when the client has its turn, so waiting requests hold no data.
+    # A new computation starts when the client has its turn, so waiting requests keep no data.
     return HttpResponse(200, produce=lambda: respond_in_slices(request, compute()), outlasts_eof=True)
 
 
@@ -111,7 +111,7 @@ def json_response(status: int, content: object, headers: tuple[tuple[str, str], 
 
 
 def json_response_in_steps(content: object) -> Steps[HttpResponse]:
-    """Build a JSON response with status 200 from a mapping or a dataclass that holds long lists."""
+    """Build a JSON response with status 200 from a mapping or a dataclass that contains long lists."""
     return HttpResponse(200, (yield from json_in_steps(content)) + b"\n")
 
 

@@ -85,10 +85,11 @@ def has_peer_credentials() -> bool:
 def identify_peer(client: socket.socket, path: Path | None) -> PeerCredentials | None:
     """Return the credentials of a client of the socket at `path`, or None if nothing proves them.
 
-    gVisor lacks `SO_PEERGROUPS`. The obvious cure is to do without the groups. But there, `SO_PEERCRED` names
-    the process that asks, so every client would pass for the agent itself.
+    gVisor lacks `SO_PEERGROUPS`, and its `SO_PEERCRED` is of no use either: it names the process that asks,
+    not the peer. If the agent went on without the groups, every client would pass for the agent itself.
 
-    gVisor does enforce file modes. If only this user and root can open the socket, the client is one of them.
+    gVisor does enforce file modes. So if only the agent's user and root can open the socket, the client is
+    one of those two, and gets the agent's own user and group.
     """
     try:
         return read_peer_credentials(client)

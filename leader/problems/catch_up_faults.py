@@ -1,7 +1,8 @@
 """The faults of the candidates' crontabs that keep a missed run from starting late.
 
-Every candidate counts. A leader erases the catch-up lines that it lacks (rule R12 in DESIGN.md), so one that
-leads for only a moment after an outage cancels their late runs.
+The crontabs of every candidate count, not only the leader's, because a leader erases the catch-up lines that
+it lacks (rule R12 in DESIGN.md). If node b lacks the backup's line and leads for only a moment after an
+outage, the missed backup never starts late, even once a node with that line leads again.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

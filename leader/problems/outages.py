@@ -49,7 +49,8 @@ def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage 
         return None
     following, previous = later[-1], periods[len(later)]
     earliest_ms, until_ms = parse_utc(previous.ended or following.began), parse_utc(following.began)
-    # Other nodes may have led while this one was down. Their runs show it.
+    # Other nodes may have led while this node was down, and their scheduled starts prove it. If this node saw
+    # no leader from 1:00 to 3:00, but another node started a run at 2:30, the outage began at 2:30 or later.
     for key in state.jobs:
         with state.isolate_job(key):
             runs = state.jobs[key].runs if key[1] == election else ()

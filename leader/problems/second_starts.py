@@ -3,13 +3,18 @@
 That needs a split, in which each leader has a majority of its own: typically the old and the new primary
 of a cluster's only server. Nothing can tell while it lasts, but the job's history has both starts afterwards.
 
-The obvious rule is to report any two starts within the job's gap. But a history has such pairs without any
-fault. A claim that reached only a minority is stored as interrupted, although its command never began.
-`--rerun-interrupted` asks for a second start. And after a clock was set back, a new run can get the time of
-an old one. Only the agent that grants a run can tell these apart, so it marks a run that it takes for the
-first start of its tick. An older agent marks nothing, and its second starts are not reported.
+Two starts within the job's gap do not prove a split. A history also has such pairs without any fault:
 
-Nor is a claim a start while it waits for a parent or a lock. One of the two is then normally cancelled.
+- A claim that reached only a minority is stored as interrupted, although its command never began.
+- `--rerun-interrupted` asks for a second start.
+- After a clock was set back, a new run can get the time of an old one.
+
+Only the agent that grants a run can tell these cases from a split. So that agent sets `is_first_start` if it
+takes the run for the first start of its tick, and a pair is reported only if the run of the later term has
+this mark. An older agent marks nothing, so its second starts are not reported.
+
+A claimed run that still waits for a parent or a lock does not count as a start. One of the two runs is then
+normally cancelled.
 """
 
 from collections.abc import Iterator

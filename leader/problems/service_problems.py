@@ -44,7 +44,8 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
 def service_moves(state: ClusterState) -> list[Problem]:
     """Return the services that failed on another node and work on the leader, the latest failure first.
 
-    It waits for a minute of running. A service that is broken everywhere then causes one alert, not three.
+    A move counts only once the service has run on the leader for a minute. A service that is broken
+    everywhere fails on nodes a, b and c in turn. It then causes one alert, that it is down, instead of three.
     """
     moves = []
     for service in filter(_is_stable, state.services):
