@@ -1,7 +1,7 @@
 """Registration of each feature's routes with the agent's components.
 
-The routes of the core hold their components. Those of a supervised feature look theirs up for each request,
-because a restart replaces them.
+The routes of the core keep references to their components. Those of a supervised feature look theirs up for
+each request, because a restart replaces them.
 """
 
 import asyncio

@@ -47,7 +47,7 @@ INHERITED = "LEADER_INHERITED"
 """Lists the descriptors inherited at a reload: the socket, then the locks of `AgentPaths.locked`."""
 
 INHERITED_TCP = "LEADER_INHERITED_TCP"
-"""Holds the TCP socket inherited at a reload, if any, and its address."""
+"""Contains the TCP socket inherited at a reload, if any, and its address."""
 
 MAX_DNS_TIMEOUT_S = 5.0
 GROUP_LOOKUP_TIMEOUT_S = 0.1

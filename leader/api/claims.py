@@ -113,7 +113,7 @@ class JobInvocation:
     def request(self, action: str, payload: RequestFields) -> bytes:
         """Encode an HTTP POST request to the agent's `/v1/jobs/JOB/ACTION` endpoint.
 
-        The JSON body holds `payload` and this invocation's ID, election and start time.
+        The JSON body contains `payload` and this invocation's ID, election and start time.
         """
         call = {"nonce": self.nonce, "election": self.election, "tick_ms": self.tick_ms}
         content = {**call, "called_at_ns": self.called_ns, **payload}
@@ -126,7 +126,7 @@ class JobInvocation:
         """Parse the agent's response to a request to run the job, and return its HTTP headers.
 
         Raises:
-            AgentUnreachable: the response holds no decision, so the outcome is unknown.
+            AgentUnreachable: the response contains no decision, so the outcome is unknown.
             Refused: this user may not run jobs, or a manual run is not possible here.
             UsageError: the request is invalid.
             UnknownElection: there is no such election.

@@ -22,7 +22,7 @@ DRAIN_EVENT = b'"event": "drain"'
 class HandoverGuardGreeting:
     """The agent's first message to a job that has asked it to delay leadership hand-overs.
 
-    It holds the cluster name, the node name and the lease duration.
+    It contains the cluster name, the node name and the lease duration.
     """
 
     def __init__(self, cluster: str, node: str, lease_ms: int) -> None:
@@ -80,7 +80,7 @@ def guard_error(path: str, error: Exception) -> AgentUnreachable:
 class HandoverGuardConnection:
     """A connection to the agent that delays a leadership hand-over while a job is running.
 
-    The connection stays open as long as any process holds its descriptor. The attributes `cluster`, `node`
+    The connection stays open as long as any process has its descriptor. The attributes `cluster`, `node`
     and `lease_ms` come from the agent's handshake.
     """
 

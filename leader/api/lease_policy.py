@@ -6,7 +6,7 @@ It is pure: times and responses go in, and the next action comes out. A driver (
 1. **A positive response** sets the deadline until which the lease is valid. It never moves back. The agent
    is queried ten times per lease.
 2. **A different term** is a different leadership: the work must stop.
-3. **A hand-over waits** while the work holds a guard connection (`guard.py`), on which the agent requests the
+3. **A hand-over waits** while the work has a guard connection (`guard.py`), on which the agent requests the
    stop. A restarted agent has no guards: the work reconnects at once, and retries at ten times the query
    rate.
 4. **A negative response** counts only if the guard is disconnected and then fails to reconnect: a restarted

@@ -147,7 +147,7 @@ def classify_exit(error: BaseException | None) -> tuple[str, int]:
 class JobRunReporter:
     """Context manager that reports a job run (a `once` block) and its result to the agent.
 
-    A thread holds the connection, so that it can reconnect to a restarted agent while the block works.
+    A thread owns the connection, so that it can reconnect to a restarted agent while the block works.
     """
 
     def __init__(self, run: JobRunReportBuilder) -> None:

@@ -21,7 +21,7 @@ DEFAULT_TIMEOUT_S = 1.0
 
 
 class AgentClientBase:
-    """Base class of the agent's clients, holding the socket path and request timeout but no connection."""
+    """Base class of the agent's clients, with the socket path and request timeout but no connection."""
 
     def __init__(
         self, socket_path: str | os.PathLike[str] | None = None, timeout: float = DEFAULT_TIMEOUT_S

@@ -94,7 +94,7 @@ OnLoss = Callable[[str], object]
 class Leading(HeldLeadership):
     """A handle that tells the code in a `Client.run_while_leader` block when it must stop.
 
-    It holds the election term, the lease deadline and the `lost` event.
+    It contains the election term, the lease deadline and the `lost` event.
     """
 
     def __init__(self, won: LeadershipResponse, vigil: JobStopPolicy) -> None:

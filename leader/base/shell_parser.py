@@ -95,7 +95,7 @@ class SimpleShellCommand:
 class CompoundShellCommand:
     """A shell construct that contains other commands, such as `if`, `for` or `{ ...; }`.
 
-    `lists` holds its conditions and bodies in source order.
+    `lists` contains its conditions and bodies in source order.
     """
 
     kind: str

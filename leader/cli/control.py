@@ -348,7 +348,7 @@ def _parse_mute_length(text: str | None) -> int:
 
 
 def _require_own_alerts(agent: Client, job: str) -> None:
-    """Refuse a name whose mute would hold back nothing. The agent suggests names for an unknown one."""
+    """Refuse a name whose mute would suppress nothing. The agent suggests names for an unknown one."""
     statuses = fetch_job_status(agent, job).jobs
     if all({line.guard for line in status.lines} == {CronGuardCommand.IS_LEADER} for status in statuses):
         raise Refused(

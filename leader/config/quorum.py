@@ -84,8 +84,8 @@ def _previous(
 ) -> PreviousQuorumConfig | None:
     """Parse the [quorum.previous] section, or return None if it is absent.
 
-    During a reconfiguration, it holds the old Redis servers and lease duration. Omitted keys default to the
-    new values, `current` and `lease_ms`.
+    During a reconfiguration, it contains the old Redis servers and lease duration. Omitted keys default to
+    the new values, `current` and `lease_ms`.
     """
     before = table.table("previous")
     if "previous" not in table:
@@ -266,7 +266,7 @@ def _tls(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> TlsConfig:
             "quorum.tls.pinned_file", tls.pinned_file, "must have no ca_file beside it"
         )
     table.reject_unknown_keys()
-    # Without its unreadable key file, the certificate would get a second error, for holding no key.
+    # Without its unreadable key file, the certificate would get a second error, for containing no key.
     return replace(tls, cert_file="") if "key_file" in table and not tls.key_file else tls
 
 

@@ -1,6 +1,6 @@
 """Hiding of URLs in text that is about to be logged or displayed.
 
-A URL can hold a password in its login or query, and a webhook's path is itself a secret. Once a URL is
+A URL can contain a password in its login or query, and a webhook's path is itself a secret. Once a URL is
 misspelled, the secret can be anywhere: in `redis://host?password=a@b`, the `b` looks like a host. So no
 message tries to keep the harmless part of a URL.
 """

@@ -112,7 +112,7 @@ def _total(widths: Collection[int]) -> int:
 def _table(console: Console, table: TableData, width: int) -> Iterator[list[Segment]]:
     """Render a table as terminal lines that fit in `width`.
 
-    If the last column holds notes and does not fit, each note is printed below its row. If those notes are
+    If the last column contains notes and does not fit, each note is printed below its row. If those notes are
     all identical, the note is printed once below the table instead.
     """
     widths = fit_columns(table, width)

@@ -27,7 +27,7 @@ class ClusterDiagnosticData:
     """The data that `leader doctor` collects about the cluster to compare this node with the others.
 
     `processes` maps each Redis address to the ID of the server process reached there (empty if none).
-    `registry_samples` holds successive readings of the list of nodes registered on each server.
+    `registry_samples` contains successive readings of the list of nodes registered on each server.
     """
 
     node: str

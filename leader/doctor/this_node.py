@@ -187,7 +187,7 @@ def _incidents(history: LeadershipHistoryView | None) -> Iterator[DoctorFinding]
 
 SLOW_CLOCKS = frozenset({"acpi_pm", "hpet", "jiffies", "pit"})
 MIN_OPEN_FILES = 1024
-"""An agent holds three connections per Redis server and one per client."""
+"""An agent has three connections per Redis server and one per client."""
 BRIEF_SLEEP_MS = 1_000
 
 

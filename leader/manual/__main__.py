@@ -22,7 +22,7 @@ KINDS = {"man": render_pages, "completions": completions, "reference": reference
 def main(arguments: list[str]) -> None:
     """Generate documentation or shell completion files.
 
-    `arguments` holds the kind of output and the target directory, as in `man build/man`.
+    `arguments` contains the kind of output and the target directory, as in `man build/man`.
     """
     parser = argparse.ArgumentParser(prog="python -m leader.manual", description=__doc__)
     parser.add_argument("kind", choices=KINDS)

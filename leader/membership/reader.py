@@ -1,6 +1,6 @@
 """Reading the node registry of a Redis server.
 
-An index holds each node's registration time and a digest of its payload. A payload is fetched only if its
+An index contains each node's registration time and a digest of its payload. A payload is fetched only if its
 digest is not cached. The registry is advisory, so invalid entries are skipped. Plain commands are used
 because a script takes several times as long to return a large hash.
 """
@@ -34,7 +34,7 @@ _MAX_DIGEST_CHARS = 32
 class NodeRegistryIndex:
     """The list of nodes that are registered on one Redis server.
 
-    Each item of `entries` holds a node's name, the milliseconds since it last registered, and a hash of
+    Each item of `entries` contains a node's name, the milliseconds since it last registered, and a hash of
     its published status.
     """
 

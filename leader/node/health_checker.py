@@ -64,7 +64,7 @@ class HealthChecker:
         *,
         resumes: bool,
     ) -> None:
-        """Set up the health checks. `environment` holds extra variables for the check command.
+        """Set up the health checks. `environment` contains extra variables for the check command.
 
         A node that `resumes` its leadership after a restart starts as healthy.
         """

@@ -28,7 +28,7 @@ class LeadershipHookRunner:
         elections: Mapping[str, ElectionConfig],
         environment: Mapping[str, str],
     ) -> None:
-        """Set up the hook queue. `environment` holds extra variables for every hook command."""
+        """Set up the hook queue. `environment` contains extra variables for every hook command."""
         self.on_finished: Callable[[str], None] = lambda _election: None
         self._elections = elections
         self._environment = environment
@@ -74,7 +74,7 @@ async def run_hook(
 ) -> None:
     """Run a shell command with a timeout, and log any failure.
 
-    `environment` holds extra variables for the command. `fields` are added to the log message.
+    `environment` contains extra variables for the command. `fields` are added to the log message.
     """
     extra, shown = {"fields": fields}, redact_command(command)
     try:

@@ -28,7 +28,7 @@ from leader.node.watchdog_device import (
 )
 
 INHERITED = "LEADER_INHERITED_WATCHDOG"
-"""Holds the descriptor and path of a running device inherited at a reload."""
+"""Contains the descriptor and path of a running device inherited at a reload."""
 
 RETRY_S = 5.0
 """The retry interval for an unusable device."""

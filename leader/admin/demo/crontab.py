@@ -39,7 +39,7 @@ IS_LEADER_LINE = f'"$@" is-leader && {JOB}'
 ONCE_JOBS = 60
 """The ticks rotate through this many job names, so each job is due once a minute, as under cron."""
 ONCE_GAP = "LEADER_GAP=20s"
-"""Shortens the wait for a leader from 30 s to 10 s, so that a lost run does not hold up the demo."""
+"""Shortens the wait for a leader from 30 s to 10 s, so that a lost run does not delay the demo."""
 FAILING_ATTEMPTS = 2
 RETRIED_LINE = (
     "LEADER_JOB=upload LEADER_RETRIES=3 LEADER_RETRY_DELAY=200ms; "

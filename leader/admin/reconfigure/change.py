@@ -220,7 +220,7 @@ class QuorumChangeExecutor:
     def _blockers(self, file: ParsedConfigFile) -> list[str]:
         """Return the reasons why the next step of the quorum change must wait.
 
-        `file` holds the current step's settings. The list is empty if the next step has already started.
+        `file` contains the current step's settings. The list is empty if the next step has already started.
         """
         state = read_cluster_state(file.config)
         following = self._plan.joint if file is self._plan.old else self._plan.new

@@ -92,8 +92,8 @@ def change_blockers(
 ) -> list[str]:
     """Return the reasons why the next step of a quorum change must wait.
 
-    `own` and `voters` are the settings and Redis server lists of the current step. `stored` holds the
-    settings found on each server that replied, and `nodes` holds each node's registration.
+    `own` and `voters` are the settings and Redis server lists of the current step. `stored` contains the
+    settings found on each server that replied, and `nodes` contains each node's registration.
     """
     found = []
     ours = [name for name, theirs in stored.items() if theirs == own]

@@ -56,7 +56,7 @@ class ParsedConfigFile:
 class QuorumChangePlan:
     """A plan for changing the cluster's Redis servers or lease duration.
 
-    It holds the configuration before (`old`), during (`joint`) and after (`new`) the change. All three are
+    It contains the configuration before (`old`), during (`joint`) and after (`new`) the change. All three are
     equal if the local file needs no further change.
     """
 

@@ -18,7 +18,7 @@ from leader.model.inventory import CronGuardCommand
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
 
 MAX_LIMIT = 500_000
-"""All that a log can hold."""
+"""All that a log can contain."""
 LISTING_TIMEOUT = "10s"
 WITH_VALUE = "--since", "--on", "--limit", "--socket", "--timeout"
 FLAGS = "--failed", "--json"

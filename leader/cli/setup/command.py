@@ -133,7 +133,7 @@ def activate(
 ) -> None:
     """Start or reload the services after `leader setup` has written its files, and print the next steps.
 
-    `previous` is the old configuration, and `before` holds the old file contents. `join` and `rotate` say
+    `previous` is the old configuration, and `before` contains the old file contents. `join` and `rotate` say
     whether `--join` and `--rotate-secrets` were given. An agent that `is_restarted` needs no reload.
     """
     config = load_local_config()

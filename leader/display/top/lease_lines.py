@@ -51,7 +51,7 @@ def is_renewal_late(agent: ClusterStatusView, view: ElectionView) -> bool:
 
 
 def voting_servers(agent: ClusterStatusView, view: ElectionView) -> set[str]:
-    """Return the servers that hold an unexpired lease of the election's leader."""
+    """Return the servers that store an unexpired lease of the election's leader."""
     holding = {
         vote.instance
         for vote in view.votes

@@ -39,7 +39,7 @@ NO_HISTORY = LeadershipHistoryView((), ())
 class DashboardStateCache:
     """The dashboard's cache of the agent's latest responses and their arrival times.
 
-    `view` holds the agent's status, and is None until the first response.
+    `view` contains the agent's status, and is None until the first response.
     """
 
     read_labels: Callable[[JobStatusReport], JobLabels]

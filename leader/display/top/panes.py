@@ -34,7 +34,7 @@ EVENT_STYLES = {"lost": "bold red", "gained": "bold green", JOB_FAILING_EVENT: "
 
 @immutable
 class DashboardPaneRow:
-    """A row of a pane; `sort` holds a sort key per column."""
+    """A row of a pane; `sort` contains a sort key per column."""
 
     cells: tuple[StyledText, ...]
     sort: tuple[str | int | float, ...] = ()

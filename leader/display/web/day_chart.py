@@ -57,7 +57,7 @@ def day_chart(data: WebPageData, jobs: Sequence[JobStatusPresenter], query: WebP
         name = "leader" if has_only_default(view.elections) else printable(f"leader of {election.election}")
         rows += element("b", name), element("svg", *_band(data, election, axis), class_="band")
     gaps = join(_gaps(summary, axis))
-    # All rows share these, since formatting each row's numbers would hold up the agent's event loop.
+    # All rows share these, since formatting each row's numbers would block the agent's event loop.
     edges = pairwise(map(axis.percent, axis.slot_edges_ms()))
     slots = [(left, min(right - left, MAX_BAR_PERCENT)) for left, right in edges]
     shapes = {mark: [_shape(mark, *slot) for slot in slots] for mark in SlotMark if mark}

@@ -158,7 +158,7 @@ def _is_protected(path: Path) -> bool:
 
 def _chmod_command(mode: str, paths: Sequence[Path], environment: Path) -> str:
     """Return the command that changes the mode of these paths, and of the rest of their installation."""
-    # A prefix such as /usr also holds other programs' files, which may have their modes on purpose.
+    # A prefix such as /usr also contains other programs' files, which may have their modes on purpose.
     roots = {environment.resolve(), Path(sys.base_prefix).resolve()} - {Path("/usr"), Path("/usr/local")}
     trees = sorted(root for root in roots if any(path.is_relative_to(root) for path in paths))
     others = [path for path in dict.fromkeys(paths) if not any(map(path.is_relative_to, trees))]
@@ -192,7 +192,7 @@ class PermissionChecker:
     def check_path(self, path: Path) -> None:
         """Check a path, its parents and the targets of all links among them.
 
-        Resolving the path first would skip the directories that only hold a link on the way.
+        Resolving the path first would skip the directories that only contain a link on the way.
         """
         if path in self._checked_paths:
             return
