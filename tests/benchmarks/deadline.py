@@ -13,13 +13,13 @@ import subprocess
 import sys
 import time
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
 from tests.benchmarks.own import own_cluster
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 from tests.support.stubborn_job import StubbornJob
 
 INSTANCES = 3
@@ -36,7 +36,7 @@ def lease_deadline_ns(node: Node) -> int:
     return asked_ns + answer.remaining_ms * MILLISECOND_NS if answer.leader else 0
 
 
-def measure(cluster: Cluster, quorum: LocalRedisServers) -> float:
+def measure(cluster: Cluster, quorum: RedisServers) -> float:
     """Return the milliseconds from the exit of the job's last process until the deadline."""
     node = cluster.wait_for_leader()
     job = StubbornJob(cluster.directory, f"job{now_ns()}")

@@ -27,7 +27,6 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.nodes import THIS_CHECKOUT
 from tests.benchmarks.own import measure_failover_ms, own_cluster
@@ -39,6 +38,7 @@ from tests.benchmarks.published import HAND_OVER
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.released import VERSIONS
 from tests.support.agents import short_directory
+from tests.support.redis_servers import RedisServers
 
 HAND_OVER_LEASE_S = 2
 MIN_PAUSE_S = 0.3
@@ -90,7 +90,7 @@ def peers() -> Iterator[tuple[str, str]]:
     """Yield the endpoints of three etcd nodes (empty without etcd) and the URL of a Redis lock server."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        LocalRedisServers(Path(directory) / "q", 1, "tcp") as server,
+        RedisServers(Path(directory) / "q", 1, "tcp") as server,
     ):
         if not etcd.is_installed():
             yield "", server.urls[0]

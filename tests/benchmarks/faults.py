@@ -14,11 +14,11 @@ from collections.abc import Callable
 from itertools import pairwise
 from urllib.parse import urlsplit
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import own_cluster, settle
+from tests.support.redis_servers import RedisServers
 
 LEASE_S = 2.0
 HEARTBEAT_MS = LEASE_S * 1000 / 3
@@ -69,7 +69,7 @@ def lateness_ms(urls: list[str], fault: Callable[[], object]) -> list[float]:
     ]
 
 
-def observe(cluster: Cluster, quorum: LocalRedisServers, what: str, fault: Callable[[], object]) -> None:
+def observe(cluster: Cluster, quorum: RedisServers, what: str, fault: Callable[[], object]) -> None:
     """Measure and print the effect of one fault at the first instance."""
     before = cluster.wait_for_leader().client.leadership()
     late = lateness_ms(quorum.urls[1:], fault)

@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.benchmarks import etcd
 from tests.benchmarks.own import own_cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.installed import install, run
+from tests.support.redis_servers import RedisServers
 
 LEADER, FOLLOWER, IN_PYTHON = "on the leader", "on a follower", "on the leader, in Python"
 SHELL, PYTHON = "`sh -c true`", "bare Python"
@@ -92,7 +92,7 @@ def start_peers(stack: ExitStack, directory: Path) -> dict[str, Command]:
         client = [
             "redis-cli",
             "-u",
-            stack.enter_context(LocalRedisServers(directory / "q", 1, "tcp")).urls[0],
+            stack.enter_context(RedisServers(directory / "q", 1, "tcp")).urls[0],
         ]
         run([*client, "set", "leader", "n0"])
         peers["`redis-cli get`"] = Command([*client, "get", "leader"])

@@ -18,13 +18,13 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.api.client import Client
 from leader.base.clock import now_ns
 from leader.display.decode import read_history
 from tests.benchmarks.burdens import enable_packet_loss, expect_packet_loss, run_stressors, with_slow_instance
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, print_progress, report_row
+from tests.support.redis_servers import RedisServers
 
 LEASES_S = (1, 2, 5, 10)
 STEADY_FROM_S = 5
@@ -102,7 +102,7 @@ def cluster_of(lease_s: float, *, slow: bool) -> Iterator[Cluster]:
     """Start three agents on three instances, and wait for a leader."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
-        urls = stack.enter_context(LocalRedisServers(directory / "q", INSTANCES, "tcp")).urls
+        urls = stack.enter_context(RedisServers(directory / "q", INSTANCES, "tcp")).urls
         if slow:
             urls = stack.enter_context(with_slow_instance(urls))
         cluster = Cluster(directory, urls, f"{lease_s:g}s")

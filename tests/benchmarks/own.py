@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.benchmarks.nodes import THIS_CHECKOUT, Cluster, Node
 from tests.benchmarks.precedence import realtime_priority
 from tests.support.agents import quorum_of
+from tests.support.redis_servers import RedisServers
 
 MILLISECOND_NS = 1_000_000
 TIMEOUT_S = 30.0
@@ -23,7 +23,7 @@ TIMEOUT_S = 30.0
 @contextmanager
 def own_cluster(
     lease_s: float, candidates: int, instances: int, program: tuple[str, ...] = THIS_CHECKOUT
-) -> Iterator[tuple[Cluster, LocalRedisServers]]:
+) -> Iterator[tuple[Cluster, RedisServers]]:
     """Start a cluster of agents and its servers, and wait for a leader."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,

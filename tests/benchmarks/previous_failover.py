@@ -17,7 +17,6 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager
 from statistics import fmean
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from tests.benchmarks.faults import subscribe
@@ -29,6 +28,7 @@ from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.released import PREVIOUS_RELEASE, Release
 from tests.support.agents import short_directory
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 LEASE_S = 2
 HEARTBEAT_S = LEASE_S / 3
@@ -61,7 +61,7 @@ def report(case: str, pairs: Pairs) -> None:
     report_row(case, OWN, figures, how)
 
 
-def cluster_of(version: Release) -> AbstractContextManager[tuple[Cluster, LocalRedisServers]]:
+def cluster_of(version: Release) -> AbstractContextManager[tuple[Cluster, RedisServers]]:
     """Run three agents of one version on servers of their own."""
     return own_cluster(LEASE_S, 3, 3, version.command)
 
@@ -90,7 +90,7 @@ def measure_restarts(version: Release, downtimes_s: Sequence[float]) -> list[flo
         return [measure_restart_ms(quorum, downtime_s) for downtime_s in downtimes_s]
 
 
-def measure_restart_ms(quorum: LocalRedisServers, downtime_s: float) -> float:
+def measure_restart_ms(quorum: RedisServers, downtime_s: float) -> float:
     """Kill the first server just after a renewal, and time its return from the start of its process."""
     time.sleep(HEARTBEAT_S)  # all agents reconnect after the previous restart
     with subscribe(quorum.urls[0]) as notifications:

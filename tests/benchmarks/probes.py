@@ -17,10 +17,10 @@ from pathlib import Path
 
 import psutil
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import exit_code, record_value
 from tests.support.agents import Cluster, Node, Settings
 from tests.support.ports import free_port
+from tests.support.redis_servers import RedisServers
 
 METHODS = {"GET": (), "HEAD": ("-i",), "OPTIONS": ("-m", "OPTIONS")}
 
@@ -45,7 +45,7 @@ def main() -> int:
     ports = {name: free_port() for name in "ab"}
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        LocalRedisServers(Path(directory) / "q", 3, "tcp") as quorum,
+        RedisServers(Path(directory) / "q", 3, "tcp") as quorum,
     ):
         cluster = Cluster(Path(directory), Settings(quorum.urls, "10s"), "")
         for name, port in ports.items():

@@ -23,7 +23,6 @@ from pathlib import Path
 
 from redis import Redis
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
 from leader.election.heartbeat import HeartbeatSender
@@ -34,6 +33,7 @@ from tests.benchmarks.meter import measure_usage
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import started
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
+from tests.support.redis_servers import RedisServers
 
 LEASE_S = 10
 HEARTBEAT_S = LEASE_S / 3
@@ -58,7 +58,7 @@ def main() -> int:
     os.sched_setaffinity(0, others or {first})
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        LocalRedisServers(Path(directory) / "q", 1, "tcp", options=("--maxclients", "10000")) as quorum,
+        RedisServers(Path(directory) / "q", 1, "tcp", options=("--maxclients", "10000")) as quorum,
     ):
         os.sched_setaffinity(quorum.pid(0), {first})
         with (
@@ -148,7 +148,7 @@ async def send_heartbeat(sender: HeartbeatSender, registration: str, number: int
     return len(await REGISTRY_CLIENT.read(sender.instance)) if parses else 0
 
 
-def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: FollowerStats) -> None:
+def measure(nodes: int, seconds: float, quorum: RedisServers, crowd: FollowerStats) -> None:
     """Measure and report the server's load over `seconds`."""
     calls, notices = crowd.calls, crowd.notices
     with measure_usage(quorum.pid(0)) as used:

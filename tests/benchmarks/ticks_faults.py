@@ -5,10 +5,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import term_of
 from tests.support.cron_cluster import CronCluster, CronNode
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 LOCK_SERVER = 0
 """The index of the Redis server that also holds the lock."""
@@ -21,7 +21,7 @@ class FaultTarget:
     """What a fault acts on. `server` differs between clusters, so that each server is hit equally often."""
 
     cluster: CronCluster
-    servers: LocalRedisServers
+    servers: RedisServers
     leader: CronNode
     server: int
     minute: int
@@ -116,9 +116,7 @@ def kill_majority(target: FaultTarget) -> None:
     _kill_servers(target.servers, others, 50)
 
 
-def _kill_servers(
-    servers: LocalRedisServers, indexes: list[int], for_s: float, *, keep_data: bool = True
-) -> None:
+def _kill_servers(servers: RedisServers, indexes: list[int], for_s: float, *, keep_data: bool = True) -> None:
     for index in indexes:
         servers.save_now(index)
         servers.kill(index)

@@ -7,13 +7,13 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.chaos.clocks import WallClock
 from tests.chaos.disk import fill, mount, unmount
 from tests.chaos.redis import Connection
 from tests.support.node import CLUSTER
 from tests.support.polling import until
 from tests.support.ports import free_port
+from tests.support.redis_servers import RedisServers
 
 DISK_MEGABYTES = 48
 SYNC_TIMEOUT_S = 10.0
@@ -55,13 +55,13 @@ class Server:
 
     # The active process and its replicas.
 
-    def _make(self) -> tuple[LocalRedisServers, int]:
+    def _make(self) -> tuple[RedisServers, int]:
         """Return an unstarted server and its replication port."""
         self._started += 1
         port = free_port()
         options = ("--port", str(port), "--bind", "127.0.0.1", "--repl-diskless-sync-delay", "0")
         home = self._directory / str(self._started)
-        return LocalRedisServers(home, 1, save=True, options=options, program=self.program.path), port
+        return RedisServers(home, 1, save=True, options=options, program=self.program.path), port
 
     def _settle_in(self) -> None:
         """Point the symlink at the active process's socket."""
@@ -153,7 +153,7 @@ class Server:
 class LaggingReplica:
     """A replica that can be promoted to replace its master."""
 
-    def __init__(self, process: LocalRedisServers, port: int) -> None:
+    def __init__(self, process: RedisServers, port: int) -> None:
         self.process = process
         self.port = port
         self.is_promoted = False

@@ -8,7 +8,6 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.chaos.faults_memory import evict
 from tests.chaos.kinds import KINDS, ServerEffect
 from tests.chaos.mutant_agent import SLOW_STOP_MUTANT
@@ -16,6 +15,7 @@ from tests.chaos.nemesis import FaultKindSampler, kinds_for, plan_round
 from tests.chaos.redis import Connection
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 TIMEOUT_S = 1200.0
 """Far longer than any run takes; each wait inside the lab has its own timeout."""
@@ -91,7 +91,7 @@ def test_eviction_fault_causes_no_rejected_writes() -> None:
 
     A rejected write would abort the fault before its cleanup.
     """
-    with short_directory() as directory, LocalRedisServers(directory, 1) as quorum:
+    with short_directory() as directory, RedisServers(directory, 1) as quorum:
         path = quorum.urls[0].removeprefix("unix://")
         with Connection(path) as server:
             with Connection(path) as replica:

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.chaos.history import read_json_lines
 from tests.chaos.peer_lock import KEY
 from tests.chaos.systems import REDLOCK
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, POLL_S, until
+from tests.support.redis_servers import RedisServers
 
 LEASE_S = 1
 
@@ -36,14 +36,14 @@ class RedlockCluster(Cluster):
 
 
 @pytest.fixture
-def quorum() -> Iterator[LocalRedisServers]:
+def quorum() -> Iterator[RedisServers]:
     """Run three Redis servers."""
     with quorum_of() as servers:
         yield servers
 
 
 @pytest.fixture
-def peers(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def peers(quorum: RedisServers) -> Iterator[Cluster]:
     """Run three Redlock agents."""
     with short_directory() as directory:
         cluster = RedlockCluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names="")
@@ -109,7 +109,7 @@ def test_redlock_is_released_on_sigterm(peers: Cluster) -> None:
     until(lambda: leader_releases_on_stop(peers), "a stopped leader releases its lock")
 
 
-def test_redlock_agent_notices_lost_lock(peers: Cluster, quorum: LocalRedisServers) -> None:
+def test_redlock_agent_notices_lost_lock(peers: Cluster, quorum: RedisServers) -> None:
     """No node leads while another client owns the keys."""
     first, term = wait_for_leadership(peers)
     for index in range(len(quorum.urls)):

@@ -16,7 +16,6 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Node, ProcessResult, Settings, quorum_of, short_directory, term_of
 from tests.support.fences import environment
 from tests.support.lone import standalone_node
@@ -24,6 +23,7 @@ from tests.support.object_store import ObjectStore, object_store
 from tests.support.polling import until
 from tests.support.postgres import postgres
 from tests.support.processes import run
+from tests.support.redis_servers import RedisServers
 
 pytestmark = [
     pytest.mark.xdist_group("fencing"),
@@ -79,7 +79,7 @@ class Servers:
         return make
 
     def _redis(self) -> Make:
-        server: LocalRedisServers = self._stack.enter_context(quorum_of(1, transport="tcp"))
+        server: RedisServers = self._stack.enter_context(quorum_of(1, transport="tcp"))
 
         def make(name: str) -> Target:
             def value() -> str:

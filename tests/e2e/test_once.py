@@ -20,13 +20,13 @@ from uuid import uuid4
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
 from tests.integration.long_leases import long_lease_cluster
 from tests.support import processes
 from tests.support.agents import CLUSTER, PROJECT, Cluster, Node, hung, term_of
 from tests.support.job_api import request
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 pytestmark = [pytest.mark.xdist_group("once"), pytest.mark.timeout(180)]
 UNDECIDED, SKIPPED = 75, 9
@@ -55,13 +55,13 @@ def shared() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def quorum(shared: Cluster) -> LocalRedisServers:
+def quorum(shared: Cluster) -> RedisServers:
     """Return the cluster's servers."""
     return shared.quorum
 
 
 @pytest.fixture
-def cluster(shared: Cluster, quorum: LocalRedisServers) -> Cluster:
+def cluster(shared: Cluster, quorum: RedisServers) -> Cluster:
     """Return the shared cluster, after restarting anything that an earlier test stopped."""
     quorum.start()
     shared.settle()  # restarts stopped agents
@@ -182,7 +182,7 @@ def test_waiting_follower_exits_when_leader_claims_tick(cluster: Cluster, job: s
 
 
 def test_tick_without_quorum_exits_75_and_is_recorded_as_missed(
-    cluster: Cluster, quorum: LocalRedisServers, job: str
+    cluster: Cluster, quorum: RedisServers, job: str
 ) -> None:
     """It prints one line. The missed run is recorded once the majority is back."""
     leader = cluster.wait_for_leader()
@@ -197,7 +197,7 @@ def test_tick_without_quorum_exits_75_and_is_recorded_as_missed(
 
 @pytest.mark.parametrize("index", range(3))
 def test_claim_and_result_survive_data_loss_on_one_server(
-    cluster: Cluster, quorum: LocalRedisServers, job: str, index: int
+    cluster: Cluster, quorum: RedisServers, job: str, index: int
 ) -> None:
     """The other servers reject a late call, and still have the run's result."""
     leader = cluster.wait_for_leader()
@@ -209,7 +209,7 @@ def test_claim_and_result_survive_data_loss_on_one_server(
 
 
 def test_run_known_to_only_one_server_is_shown_and_not_repeated(
-    cluster: Cluster, quorum: LocalRedisServers, job: str
+    cluster: Cluster, quorum: RedisServers, job: str
 ) -> None:
     """This holds even for restarted agents, which did not know the run."""
     gap = ("--gap", "10m")  # the restarts must not outlast it

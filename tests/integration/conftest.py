@@ -4,22 +4,22 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import LeaseTestClient, lease_client, servers
 from tests.integration.long_leases import ENDLESS_LEASE_S, RESTART_LEASE_S, long_lease_cluster
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
+from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS
 
 
 @pytest.fixture(scope="module")
-def quorum() -> Iterator[LocalRedisServers]:
+def quorum() -> Iterator[RedisServers]:
     """Run three Redis servers on Unix sockets, with snapshots on request."""
     with quorum_of(3, save=True) as quorum:
         yield quorum
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def shared_cluster(quorum: RedisServers) -> Iterator[Cluster]:
     """Run three agents on the shared quorum."""
     with (
         short_directory() as directory,
@@ -29,7 +29,7 @@ def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def cluster(shared_cluster: Cluster, quorum: LocalRedisServers) -> Cluster:
+def cluster(shared_cluster: Cluster, quorum: RedisServers) -> Cluster:
     """Return the module's cluster once it has recovered from the previous test."""
     quorum.start()
     shared_cluster.settle()
@@ -58,7 +58,7 @@ def endless_lease() -> Iterator[Cluster]:
 
 
 @pytest.fixture(scope="module")
-def shared_tcp() -> Iterator[LocalRedisServers]:
+def shared_tcp() -> Iterator[RedisServers]:
     """Run three Redis servers on loopback ports."""
     with quorum_of(3, transport="tcp") as quorum:
         yield quorum
@@ -72,14 +72,14 @@ def pair() -> Iterator[Cluster]:
 
 
 @pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
+def server(request: pytest.FixtureRequest) -> Iterator[RedisServers]:
     """One server of each kind that can be restarted with its data."""
     with servers(request.param, save=True) as quorum:
         yield quorum
 
 
 @pytest.fixture
-async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
+async def client(server: RedisServers) -> AsyncIterator[LeaseTestClient]:
     """A lease client connected to the server."""
     async with lease_client(server.urls[0]) as one:
         yield one

@@ -8,7 +8,6 @@ from typing import Any
 
 import redis
 
-from leader.admin.demo.local_servers import LocalRedisServers, SocketKind
 from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import (
@@ -32,6 +31,7 @@ from leader.redis_client.resolver import CachingDnsResolver
 from tests.support.agents import short_directory
 from tests.support.polling import until
 from tests.support.ports import reserve_ports
+from tests.support.redis_servers import RedisServers, SocketKind
 from tests.support.servers import server_program
 
 MILLISECOND_NS = 1_000_000
@@ -47,10 +47,10 @@ def servers(
     *,
     save: bool = False,
     options: Sequence[str] = (),
-) -> Iterator[LocalRedisServers]:
+) -> Iterator[RedisServers]:
     """Run `count` servers of one of `PROGRAMS`."""
     with short_directory() as directory:
-        quorum = LocalRedisServers(
+        quorum = RedisServers(
             directory, count, transport, save=save, options=options, program=server_program(program)
         )
         reserve_ports(quorum.urls)
@@ -111,20 +111,20 @@ async def lease_client(
         await instance.close()
 
 
-def admin(server: LocalRedisServers, *command: str, index: int = 0) -> Any:
+def admin(server: RedisServers, *command: str, index: int = 0) -> Any:
     """Run a Redis command on a separate connection."""
     with redis.Redis.from_url(server.urls[index], decode_responses=True) as client:
         return client.execute_command(*command)
 
 
-def replication_id(server: LocalRedisServers, index: int = 0) -> str:
+def replication_id(server: RedisServers, index: int = 0) -> str:
     """Return the server's `master_replid` as a string, even if it consists only of digits."""
     with redis.Redis.from_url(server.urls[index]) as client:
         client.set_response_callback("INFO", bytes.decode)
         return str(client.execute_command("INFO", "replication")).partition("master_replid:")[2][:40]
 
 
-def back_up(server: LocalRedisServers, index: int = 0) -> None:
+def back_up(server: RedisServers, index: int = 0) -> None:
     """Request a full copy by briefly acting as a replica, as `redis-cli --rdb` does.
 
     Disconnect before the server starts saving, which would replace its own snapshot.

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest
@@ -32,6 +31,7 @@ from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
 from tests.simulation.jobs_instance import StoredRun
 from tests.support.polling import WAIT_TIMEOUT_S
+from tests.support.redis_servers import RedisServers
 
 JOBS_LUA = Path(redis_calls.__file__).with_name("jobs.lua").read_text(encoding="utf-8")
 
@@ -48,7 +48,7 @@ class ModelMismatchError(AssertionError):
 class JobsComparison:
     """A client that sends each step to a server and to its model, and counts the outcomes."""
 
-    def __init__(self, server: LocalRedisServers, client: RedisServerClient) -> None:
+    def __init__(self, server: RedisServers, client: RedisServerClient) -> None:
         self.pair = ServerAndModel(server)
         self.outcomes: Counter[Outcome] = Counter()
         self.client = client
@@ -148,7 +148,7 @@ class JobsComparison:
 
 
 @contextlib.asynccontextmanager
-async def jobs_comparison(server: LocalRedisServers, source: str = JOBS_LUA) -> AsyncIterator[JobsComparison]:
+async def jobs_comparison(server: RedisServers, source: str = JOBS_LUA) -> AsyncIterator[JobsComparison]:
     """Yield a comparison in which the client sends `source` as its jobs script."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(redis_calls, "JOBS_SCRIPT", LuaScript(TEST_CLOCK_LUA + source))

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, ReleaseLease, TakeLease
 from leader.redis_client.client import RedisServerClient
 from tests.integration.instances_on_servers import LeaseTestClient, holder
 from tests.support.agents import CLUSTER, Cluster, Settings, quorum_of, short_directory
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 LONG_LEASE_S = 20
 """A leader keeps its term, and `leader run` its job, through a reload or a stall of the machine."""
@@ -25,7 +25,7 @@ SEED_LEASE_MS = 1000
 
 
 async def seed_released_lease_async(
-    quorum: LocalRedisServers, cluster: str = CLUSTER, elections: Sequence[str] = ("default",)
+    quorum: RedisServers, cluster: str = CLUSTER, elections: Sequence[str] = ("default",)
 ) -> None:
     """Store a released lease of these elections on each of these empty servers."""
     for index, url in enumerate(quorum.urls):
@@ -41,7 +41,7 @@ async def seed_released_lease_async(
         quorum.execute(index, "DEL", f"leader:{cluster}:configuration")
 
 
-def seed_released_lease(quorum: LocalRedisServers, elections: Sequence[str] = ("default",)) -> None:
+def seed_released_lease(quorum: RedisServers, elections: Sequence[str] = ("default",)) -> None:
     """Run `seed_released_lease_async` from synchronous code."""
     asyncio.run(seed_released_lease_async(quorum, elections=elections))
 
@@ -49,7 +49,7 @@ def seed_released_lease(quorum: LocalRedisServers, elections: Sequence[str] = ("
 @contextmanager
 def seeded_quorum(
     elections: Sequence[str] = ("default",), transport: str = "unix", options: Sequence[str] = ()
-) -> Iterator[LocalRedisServers]:
+) -> Iterator[RedisServers]:
     """Run three new servers on which the first election needs no wait."""
     with quorum_of(3, transport=transport, options=options) as quorum:
         seed_released_lease(quorum, elections)

@@ -3,17 +3,17 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import back_up, replication_id
 from tests.integration.sequences import ServerFault
 from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance
+from tests.support.redis_servers import RedisServers
 
 
 @dataclass
 class ServerAndModel:
     """The first server of `server`, its model, and a count of the injected faults."""
 
-    server: LocalRedisServers
+    server: RedisServers
     model: ModelInstance = field(default_factory=lambda: ModelInstance("model"))
     faults: Counter[ServerFault] = field(default_factory=Counter)
     _saved: InstanceSnapshot = EMPTY_SNAPSHOT

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 import redis
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.admin.reconfigure.purge import purge_server
 from leader.agent.subscription import subscribe_to_cluster
 from leader.cli.main import main
@@ -41,6 +40,7 @@ from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directo
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import operate, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, eventually, until
+from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS, servers_here
 
 each_server = pytest.mark.parametrize("program", PROGRAMS)
@@ -51,18 +51,18 @@ PASSWORD = "pw"
 AGENT = RedisCredentials("agent", PASSWORD)
 
 
-def set_acl(quorum: LocalRedisServers, *rules: str) -> None:
+def set_acl(quorum: RedisServers, *rules: str) -> None:
     """Give the agent's user exactly these rules, and reset the ACL log."""
     admin(quorum, "ACL", "SETUSER", "agent", "reset", "on", f">{PASSWORD}", *rules)
     admin(quorum, "ACL", "LOG", "RESET")
 
 
-def denied(quorum: LocalRedisServers) -> list[str]:
+def denied(quorum: RedisServers) -> list[str]:
     """Return the commands, keys and channels in the server's ACL log."""
     return [str(entry["object"]) for entry in admin(quorum, "ACL", "LOG")]
 
 
-def second_database(quorum: LocalRedisServers) -> str:
+def second_database(quorum: RedisServers) -> str:
     """Return the server's URL with a database that requires SELECT."""
     return f"{quorum.urls[0]}?db=1"
 
@@ -134,7 +134,7 @@ def test_minimal_acl_suffices_for_shared_records_and_inventories() -> None:
 
 
 @contextlib.contextmanager
-def one_server_of_each_kind() -> Iterator[list[LocalRedisServers]]:
+def one_server_of_each_kind() -> Iterator[list[RedisServers]]:
     """Run one server of each installed kind."""
     with contextlib.ExitStack() as stack:
         yield [stack.enter_context(servers(program)) for program in servers_here()]
@@ -206,7 +206,7 @@ async def test_minimal_acl_denies_other_clusters_and_admin_commands(program: str
         assert admin(quorum, "HGETALL", "leader:other:nodes") == {"a": "1"}
 
 
-async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
+async def send_all_request_kinds(quorum: RedisServers) -> None:
     """Send every kind of request that agents and commands use, ignoring refusals."""
     prepare(quorum)
     async with lease_client(second_database(quorum), credentials=AGENT) as hand:
@@ -229,7 +229,7 @@ async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
         await ignore_refusal(purge_server(hand.instance, ["default"], TIMEOUT_NS))
 
 
-def prepare(quorum: LocalRedisServers) -> None:
+def prepare(quorum: RedisServers) -> None:
     """Fill the job table so that the next job needs an eviction, and reset scripts and statistics."""
     runs = json.dumps([["old", "done", "n1", "default", "5", "0", "0", "0", "0"]])
     with redis.Redis.from_url(second_database(quorum)) as client:
@@ -241,7 +241,7 @@ def prepare(quorum: LocalRedisServers) -> None:
         client.config_resetstat()
 
 
-def has_received_ping(quorum: LocalRedisServers) -> bool:
+def has_received_ping(quorum: RedisServers) -> bool:
     """Return whether an idle subscription has sent its keepalive PING."""
     return "cmdstat_ping" in admin(quorum, "INFO", "commandstats")
 

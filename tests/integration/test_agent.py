@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from leader.election.rules import successors
 from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
 from tests.support.agents import Cluster, Node, hung, term_of
 from tests.support.notices import LeaseSubscriber
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.redis_servers import RedisServers
 from tests.support.watch import LeaderMonitor
 
 pytestmark = [pytest.mark.xdist_group("agent"), pytest.mark.timeout(240)]  # they wait, so they start first
@@ -32,7 +32,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def quorum(cluster: Cluster) -> LocalRedisServers:
+def quorum(cluster: Cluster) -> RedisServers:
     """Return the cluster's servers."""
     return cluster.quorum
 
@@ -56,7 +56,7 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
 
 
 @pytest.mark.timing  # a stall can delay the heartbeat at which the leader first sees a node
-def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: RedisServers) -> None:
     """The release names the best-ranked other node, which then takes over.
 
     The third node is suspended, because it would rightly win if the named one were slow.
@@ -116,7 +116,7 @@ def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Clus
     assert leader.leadership(timeout_s=WAIT_TIMEOUT_S) is not None
 
 
-def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: RedisServers) -> None:
     """The release gets no response, so the agent logs that, exits, and lets the lease expire."""
     leader = cluster.settle()
     with hung(quorum):
@@ -145,9 +145,7 @@ def test_second_signal_ends_the_agent_immediately() -> None:
         node.wait_for_log("second signal: the agent exits immediately")
 
 
-def test_leadership_ends_without_majority_and_returns_with_it(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
+def test_leadership_ends_without_majority_and_returns_with_it(cluster: Cluster, quorum: RedisServers) -> None:
     """Two of three servers are killed, and later restarted without data.
 
     Source: kuberhealthy#1533: after a failure nobody ever contended again, and health stayed green;

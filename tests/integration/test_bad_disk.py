@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import LEASE_S, Node, Settings
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("bad-disk")
 BAD_CONFIGURATION, TEMPORARY_FAILURE = 78, 75
@@ -46,7 +46,7 @@ def inject_disk_fault(node: Node, how: str) -> Path:
 
 
 def test_full_disk_prevents_election_until_space_is_freed(
-    shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
+    shared_tcp: RedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A term is claimed only once it is on disk (R9). The error is logged once."""
     settings = Settings(shared_tcp.urls, elections={"full": 100})
@@ -66,7 +66,7 @@ def test_full_disk_prevents_election_until_space_is_freed(
 
 
 def test_hung_disk_prevents_election_but_not_api_reload_or_stop(
-    shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
+    shared_tcp: RedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The write of the term never returns."""
     with standalone_node(Settings(shared_tcp.urls, elections={"hung": 100})) as node:
@@ -84,7 +84,7 @@ def test_hung_disk_prevents_election_but_not_api_reload_or_stop(
         assert node.stop() == 0
 
 
-def test_corrupt_terms_file_exits_78_and_is_not_overwritten(shared_tcp: LocalRedisServers) -> None:
+def test_corrupt_terms_file_exits_78_and_is_not_overwritten(shared_tcp: RedisServers) -> None:
     """The agent does not guess the highest terms, and the error names a remedy."""
     with standalone_node(Settings(shared_tcp.urls)) as node:
         for text in ("{", "[]", '{"test": {"default": "many"}}', '{"test": 3}', '{"test": {"default": -1}}'):
@@ -97,7 +97,7 @@ def test_corrupt_terms_file_exits_78_and_is_not_overwritten(shared_tcp: LocalRed
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_read_only_state_directory_exits_75_with_one_error_line(shared_tcp: LocalRedisServers) -> None:
+def test_read_only_state_directory_exits_75_with_one_error_line(shared_tcp: RedisServers) -> None:
     """The agent cannot lock the directory, so it does not start."""
     with standalone_node(Settings(shared_tcp.urls)) as node:
         node.state.mkdir()
@@ -111,7 +111,7 @@ def test_read_only_state_directory_exits_75_with_one_error_line(shared_tcp: Loca
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_full_state_file_system_is_logged_and_prevents_election(shared_tcp: LocalRedisServers) -> None:
+def test_full_state_file_system_is_logged_and_prevents_election(shared_tcp: RedisServers) -> None:
     """A real file system is full. The agent runs and responds."""
     with standalone_node(Settings(shared_tcp.urls, elections={"tiny": 100})) as node:
         node.state.mkdir()
@@ -127,7 +127,7 @@ def test_full_state_file_system_is_logged_and_prevents_election(shared_tcp: Loca
         assert node.stop() == 0
 
 
-def test_unwritable_holders_file_does_not_end_the_leadership(shared_tcp: LocalRedisServers) -> None:
+def test_unwritable_holders_file_does_not_end_the_leadership(shared_tcp: RedisServers) -> None:
     """It only prevents resuming after a restart."""
     with standalone_node(Settings(shared_tcp.urls, elections={"runtime": 100})) as node:
         (node.directory / "holders.new").mkdir()

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.election.rules.calls import (
     HeartbeatReply,
@@ -28,6 +27,7 @@ from tests.integration.sequences import CALLERS, HeartbeatCall, Sequence, Server
 from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
 from tests.support.polling import eventually
+from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS
 
 SEEDS = range(6)
@@ -35,7 +35,7 @@ STEPS = 400
 
 
 @pytest.fixture(scope="module", params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
+def server(request: pytest.FixtureRequest) -> Iterator[RedisServers]:
     """One server of each kind that can be restarted with its data."""
     with servers(request.param, save=True) as quorum:
         yield quorum
@@ -104,7 +104,7 @@ def registry_without_ages(
 
 
 @pytest.fixture
-async def comparison(server: LocalRedisServers) -> AsyncIterator[HeartbeatComparison]:
+async def comparison(server: RedisServers) -> AsyncIterator[HeartbeatComparison]:
     """A model and a server, with one client per caller."""
     async with contextlib.AsyncExitStack() as stack:
         clients = [

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     Cluster,
@@ -16,12 +15,13 @@ from tests.support.agents import (
 )
 from tests.support.polling import always, until
 from tests.support.processes import Process
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("control")
 
 
 @pytest.fixture
-def cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def cluster(quorum: RedisServers) -> Iterator[Cluster]:
     """Run two new agents."""
     with short_directory() as directory, Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
         cluster.settle()

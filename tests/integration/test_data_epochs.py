@@ -4,16 +4,16 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
 from leader.jobs.catch_up.data_epochs import read_data_epoch
 from leader.jobs.catch_up.evidence import DataEpoch
 from tests.integration.instances_on_servers import TIMEOUT_NS, back_up, lease_client
+from tests.support.redis_servers import RedisServers
 
 HOUR_MS = 3_600_000
 
 
-async def read(server: LocalRedisServers, generation: int = 2, stepped_ms: int | None = None) -> DataEpoch:
+async def read(server: RedisServers, generation: int = 2, stepped_ms: int | None = None) -> DataEpoch:
     """Read the epoch on a new connection."""
     async with lease_client(server.urls[0]) as client:
         epoch = await read_data_epoch(client.instance, generation, stepped_ms, TIMEOUT_NS)
@@ -21,7 +21,7 @@ async def read(server: LocalRedisServers, generation: int = 2, stepped_ms: int |
     return epoch
 
 
-async def test_epoch_ends_with_a_flush_a_restart_or_a_new_generation(server: LocalRedisServers) -> None:
+async def test_epoch_ends_with_a_flush_a_restart_or_a_new_generation(server: RedisServers) -> None:
     """A file from before a restart may lack the last claims. A backup and a lagging agent change nothing."""
     epoch = await read(server)
     back_up(server)
@@ -36,7 +36,7 @@ async def test_epoch_ends_with_a_flush_a_restart_or_a_new_generation(server: Loc
 
 
 async def test_epoch_is_dated_by_the_later_clock_and_by_a_step_of_its_creator(
-    server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
+    server: RedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An early date would hide a loss of data."""
     now_ms = clock.wall_ms()

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import wall_ms
 from leader.cli.doctor import check_configuration
 from leader.election.wire import registration_digest
@@ -18,6 +17,7 @@ from tests.e2e.terminal import on_terminal
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.lone import standalone_node
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 AHEAD_MS = 3_600_000
 NOBODY = 65_534
@@ -120,7 +120,7 @@ def test_failed_authentication_is_reported_with_its_cause(rules: tuple[str, ...]
         assert said in found["instance-wrong-password"][0]["what"]
 
 
-def apply_remedies(quorum: LocalRedisServers, found: Findings) -> None:
+def apply_remedies(quorum: RedisServers, found: Findings) -> None:
     """Check the text of each remedy, and apply it."""
     (rights,) = found["instance-rights"]
     command = rights["remedy"].partition("there: ")[2].partition(" (")[0]
@@ -192,7 +192,7 @@ def test_other_clusters_are_not_reported_without_pubsub_permission() -> None:
             assert "alone" not in stray.log()
 
 
-def register(quorum: LocalRedisServers, node: str, entry: NodeRegistryEntry, ago_ms: int = -AHEAD_MS) -> None:
+def register(quorum: RedisServers, node: str, entry: NodeRegistryEntry, ago_ms: int = -AHEAD_MS) -> None:
     """Write a node's registry entry to one server. By default, the node counts as just seen.
 
     An entry from the future, as left by a clock that was set back, ages from when it is first read.

@@ -1,4 +1,4 @@
-"""`LocalRedisServers` starts independent servers, which end with their owner however it ends."""
+"""`RedisServers` starts independent servers, which end with their owner however it ends."""
 
 import os
 import signal
@@ -10,10 +10,10 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers, SocketKind
 from leader.errors import RedisServerUnusableError
 from tests.integration.instances_on_servers import admin, servers
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers, SocketKind
 from tests.support.servers import PROGRAMS, server_program
 from tests.support.stubborn_job import is_alive
 
@@ -58,13 +58,13 @@ def test_servers_start_concurrently(directory: Path, tmp_path: Path) -> None:
         f'exec {server_program("valkey")} "$@"\n'
     )
     program.chmod(0o755)
-    with LocalRedisServers(directory, 5, program=program) as quorum:
+    with RedisServers(directory, 5, program=program) as quorum:
         assert [quorum.execute(index, "PING") for index in range(5)] == [b"+PONG\r\n"] * 5
 
 
 def test_one_server_can_be_killed_hung_resumed_flushed_and_restarted(directory: Path) -> None:
     """The other servers are unaffected."""
-    with LocalRedisServers(directory, 3) as quorum:
+    with RedisServers(directory, 3) as quorum:
         for index in range(3):
             admin(quorum, "SET", "k", "v", index=index)
         quorum.hang(0)
@@ -85,7 +85,7 @@ def test_one_server_can_be_killed_hung_resumed_flushed_and_restarted(directory: 
 
 def test_restart_restores_the_last_snapshot_or_starts_empty(directory: Path) -> None:
     """Writes after the snapshot are lost."""
-    with LocalRedisServers(directory, 1, save=True) as quorum:
+    with RedisServers(directory, 1, save=True) as quorum:
         admin(quorum, "SET", "k", "old")
         quorum.save_now(0)
         admin(quorum, "SET", "k", "new")
@@ -97,7 +97,7 @@ def test_restart_restores_the_last_snapshot_or_starts_empty(directory: Path) -> 
 
 def test_exception_in_the_with_block_stops_all_servers(directory: Path) -> None:
     """This includes a suspended server."""
-    quorum = LocalRedisServers(directory, 3)
+    quorum = RedisServers(directory, 3)
 
     def fail() -> None:
         with quorum:
@@ -140,16 +140,16 @@ def test_server_that_cannot_start_raises_an_error(directory: Path) -> None:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         options = ("--port", str(taken.getsockname()[1]), "--bind", "127.0.0.1")
-        quorum = LocalRedisServers(directory, 1, options=options)
+        quorum = RedisServers(directory, 1, options=options)
         with pytest.raises(RedisServerUnusableError, match=r"a server did not start: .*"):
             quorum.start()
 
 
 def test_other_server_on_the_same_port_is_not_mistaken_for_ours(directory: Path) -> None:
     """That server responds too."""
-    with LocalRedisServers(directory / "theirs", 1, "tcp") as theirs:
+    with RedisServers(directory / "theirs", 1, "tcp") as theirs:
         port = theirs.urls[0].rpartition(":")[2].partition("/")[0]
-        ours = LocalRedisServers(directory / "ours", 1, "tcp", options=("--port", port))
+        ours = RedisServers(directory / "ours", 1, "tcp", options=("--port", port))
         ours._servers[0]._address = theirs._servers[0]._address
         with pytest.raises(RedisServerUnusableError, match=r"a server did not start: .*"):
             ours.start()
@@ -158,4 +158,4 @@ def test_other_server_on_the_same_port_is_not_mistaken_for_ours(directory: Path)
 def test_overlong_socket_path_is_refused_before_start(directory: Path) -> None:
     """Otherwise the path would be truncated, or the error would be obscure."""
     with pytest.raises(RedisServerUnusableError, match="too long for a Unix socket"):
-        LocalRedisServers(directory / ("d" * 100), 1)
+        RedisServers(directory / ("d" * 100), 1)

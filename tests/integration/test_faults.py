@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
 from tests.faults.proxy import Fault
@@ -23,6 +22,7 @@ from tests.support.agents import (
     term_of,
 )
 from tests.support.polling import always, until
+from tests.support.redis_servers import RedisServers
 from tests.support.watch import LeaderMonitor
 
 pytestmark = [pytest.mark.xdist_group("faults"), pytest.mark.needs("unshare")]  # SO_PEERCRED: on Linux
@@ -55,7 +55,7 @@ TRANSIENT_FAULTS: dict[str, FaultInjector] = {
 
 
 @pytest.fixture(scope="module")
-def proxies(quorum: LocalRedisServers) -> Iterator[ProxyGroup]:
+def proxies(quorum: RedisServers) -> Iterator[ProxyGroup]:
     """Run a proxy for each server, on Unix sockets so that it can identify each agent."""
     with short_directory() as directory, wall(quorum.urls, directory) as proxies:
         yield proxies

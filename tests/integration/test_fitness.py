@@ -8,18 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.polling import until
 from tests.support.processes import running
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("fitness")
 
 
 @contextmanager
-def cluster_with_health_check(
-    quorum: LocalRedisServers, fitness: str, timeout: str = "5s"
-) -> Iterator[Cluster]:
+def cluster_with_health_check(quorum: RedisServers, fitness: str, timeout: str = "5s") -> Iterator[Cluster]:
     """Start node a with these `[fitness]` settings, without waiting for a leader."""
     more = f'[fitness]\ninterval = "100ms"\ntimeout = "{timeout}"\nrise = 2\nfall = 2\n{fitness}'
     with short_directory() as directory, Cluster(directory, Settings(quorum.urls, more=more), "") as cluster:
@@ -27,7 +25,7 @@ def cluster_with_health_check(
         yield cluster
 
 
-def test_leader_keeps_its_term_while_first_check_after_reload_is_pending(quorum: LocalRedisServers) -> None:
+def test_leader_keeps_its_term_while_first_check_after_reload_is_pending(quorum: RedisServers) -> None:
     """A pending check is no reason to hand over."""
     with cluster_with_health_check(quorum, 'command = ["/bin/sleep", "2"]\n') as cluster:
         leader = cluster.wait_for_leader()
@@ -40,7 +38,7 @@ def test_leader_keeps_its_term_while_first_check_after_reload_is_pending(quorum:
         assert "no longer leads" not in leader.log()
 
 
-def test_node_whose_check_times_out_does_not_lead(quorum: LocalRedisServers) -> None:
+def test_node_whose_check_times_out_does_not_lead(quorum: RedisServers) -> None:
     """The command hangs."""
     with cluster_with_health_check(quorum, 'command = ["/bin/sleep", "60"]', timeout="500ms") as cluster:
         node = cluster.nodes["a"]
@@ -49,7 +47,7 @@ def test_node_whose_check_times_out_does_not_lead(quorum: LocalRedisServers) -> 
         assert "this node leads" not in node.log()
 
 
-def test_node_leads_only_while_its_required_process_runs(quorum: LocalRedisServers, tmp_path: Path) -> None:
+def test_node_leads_only_while_its_required_process_runs(quorum: RedisServers, tmp_path: Path) -> None:
     """The process is found by name."""
     program = tmp_path / "leader-payload"
     program.symlink_to("/bin/sleep")
@@ -69,7 +67,7 @@ def test_node_leads_only_while_its_required_process_runs(quorum: LocalRedisServe
 
 @pytest.mark.parametrize("end", [Node.stop, Node.kill])
 def test_running_health_check_is_killed_when_the_agent_exits(
-    quorum: LocalRedisServers, tmp_path: Path, end: Callable[[Node], object]
+    quorum: RedisServers, tmp_path: Path, end: Callable[[Node], object]
 ) -> None:
     """This holds for SIGTERM, which does not wait for the check, and for SIGKILL."""
     note = tmp_path / "pid"

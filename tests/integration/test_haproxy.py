@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, always, until
 from tests.support.ports import fetch, free_port, serving
 from tests.support.processes import running
+from tests.support.redis_servers import RedisServers
 from tests.support.slow_reload import SLOW_RELOAD_S, stalled_reload
 
 pytestmark = [pytest.mark.xdist_group("haproxy"), pytest.mark.needs("haproxy")]
@@ -105,7 +105,7 @@ def test_traffic_stays_on_the_leader_during_a_reload() -> None:
             always(reaches_leader, "traffic reaches the leader", SLOW_RELOAD_S)
 
 
-def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable[[str], None]) -> None:
+def test_traffic_follows_the_leader(quorum: RedisServers, figures: Callable[[str], None]) -> None:
     """After a hand-over and after kill -9, requests reach the new leader within a second of its election."""
     with balanced_cluster(Settings(quorum.urls)) as (cluster, fronts):
         moves = [measure_failover(cluster, fronts, end) for end in (Node.stop, Node.kill, Node.stop)]

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.support.agents import (
     LEASE_S,
@@ -26,6 +25,7 @@ from tests.support.agents import (
 )
 from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, always, until
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("hooks")
 ELECTION = "hooked"
@@ -53,7 +53,7 @@ class HookLog:
 
 @contextmanager
 def cluster_with_hooks(
-    quorum: LocalRedisServers,
+    quorum: RedisServers,
     gained: list[str],
     lost: list[str],
     timeout: str = "30s",
@@ -95,7 +95,7 @@ def request_reload(node: Node) -> None:
 
 
 def test_handover_runs_on_lost_before_the_successors_on_gained(
-    quorum: LocalRedisServers, hook_log: HookLog
+    quorum: RedisServers, hook_log: HookLog
 ) -> None:
     """The release and the agent's exit wait for `on_lost`. Hooks get the term and the reason."""
     with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook("sleep 0.3; ")]) as cluster:
@@ -110,7 +110,7 @@ def test_handover_runs_on_lost_before_the_successors_on_gained(
     assert hook_log.lines()[1][3] == "this node's agent is stopping"
 
 
-def test_hooks_of_one_election_run_sequentially(quorum: LocalRedisServers, hook_log: HookLog) -> None:
+def test_hooks_of_one_election_run_sequentially(quorum: RedisServers, hook_log: HookLog) -> None:
     """They run in list order, and `on_lost` waits for a slow `on_gained`."""
     gained = ["echo one >>{0}", "sleep 0.5; echo two >>{0}", "echo three >>{0}"]
     with cluster_with_hooks(
@@ -122,7 +122,7 @@ def test_hooks_of_one_election_run_sequentially(quorum: LocalRedisServers, hook_
 
 
 def test_hung_hook_is_killed_at_its_timeout_and_delays_no_renewal(
-    quorum: LocalRedisServers, hook_log: HookLog
+    quorum: RedisServers, hook_log: HookLog
 ) -> None:
     """The hook ignores SIGTERM. The timeout is logged."""
     hang = f"trap '' TERM; echo $$ >>{hook_log.file}; while :; do sleep 0.1; done"
@@ -151,9 +151,7 @@ def test_hung_on_lost_delays_handover_only_until_its_timeout() -> None:
     assert 0.4 < took_s < lease_s * 2 / 3, "an unreleased lease would last at least this long"
 
 
-def test_hook_gets_non_ascii_text_as_utf8_in_the_c_locale(
-    quorum: LocalRedisServers, hook_log: HookLog
-) -> None:
+def test_hook_gets_non_ascii_text_as_utf8_in_the_c_locale(quorum: RedisServers, hook_log: HookLog) -> None:
     """This applies to the command and to the reason."""
     more = f"on_lost = [{json.dumps(hook_log.hook('echo Tschüß; '))}]"
     with standalone_node(Settings(quorum.urls, elections={"letters": 100}, more=more)) as node:
@@ -166,9 +164,7 @@ def test_hook_gets_non_ascii_text_as_utf8_in_the_c_locale(
         assert node.stop() == 0
 
 
-def test_reload_during_on_lost_does_not_resume_the_old_term(
-    quorum: LocalRedisServers, hook_log: HookLog
-) -> None:
+def test_reload_during_on_lost_does_not_resume_the_old_term(quorum: RedisServers, hook_log: HookLog) -> None:
     """The next leadership is a new one, so `on_gained` runs again."""
     reload = f'kill -HUP "$(cat {hook_log.file}.pid)"; '
     with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(reload)], names="a") as cluster:
@@ -182,7 +178,7 @@ def test_reload_during_on_lost_does_not_resume_the_old_term(
     assert int(hook_log.lines()[2][2]) > int(hook_log.lines()[0][2])
 
 
-def test_jobs_start_while_a_reload_waits_for_a_hook(quorum: LocalRedisServers, tmp_path: Path) -> None:
+def test_jobs_start_while_a_reload_waits_for_a_hook(quorum: RedisServers, tmp_path: Path) -> None:
     """The node still leads, so no other node could start them."""
     begun, goes_on = tmp_path / "begun", tmp_path / "goes-on"
     gained = f"touch {begun}; while [ ! -e {goes_on} ]; do sleep 0.05; done"
@@ -196,9 +192,7 @@ def test_jobs_start_while_a_reload_waits_for_a_hook(quorum: LocalRedisServers, t
         assert "agent re-executes" not in node.log().partition("a scheduled run was claimed")[0]
 
 
-def test_second_signal_ends_agent_while_reload_waits_for_a_hook(
-    quorum: LocalRedisServers, tmp_path: Path
-) -> None:
+def test_second_signal_ends_agent_while_reload_waits_for_a_hook(quorum: RedisServers, tmp_path: Path) -> None:
     """It exits immediately, as at any other time."""
     begun = tmp_path / "begun"
     gained = f"touch {begun}; while [ -e {begun} ]; do sleep 0.05; done"
@@ -212,9 +206,7 @@ def test_second_signal_ends_agent_while_reload_waits_for_a_hook(
         assert node.wait() in {128 + signal.SIGTERM, 128 + signal.SIGINT}
 
 
-def test_crash_during_on_lost_does_not_resume_the_old_term(
-    quorum: LocalRedisServers, hook_log: HookLog
-) -> None:
+def test_crash_during_on_lost_does_not_resume_the_old_term(quorum: RedisServers, hook_log: HookLog) -> None:
     """`on_gained` runs again, to restore what `on_lost` has undone."""
     # The line is written first, because the hook may die with the agent.
     lost = f'{hook_log.hook()}; kill -KILL "$(cat {hook_log.file}.pid)"'
@@ -232,7 +224,7 @@ def test_crash_during_on_lost_does_not_resume_the_old_term(
 
 
 def test_election_removed_by_reload_runs_on_lost_and_is_released(
-    quorum: LocalRedisServers, hook_log: HookLog
+    quorum: RedisServers, hook_log: HookLog
 ) -> None:
     """The hook runs with no signal blocked."""
     save_mask = f"grep SigBlk /proc/self/status >{hook_log.file}.mask; "

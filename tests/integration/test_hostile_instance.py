@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
 from tests.benchmarks.meter import memory
 from tests.faults.hostile import (
@@ -18,6 +17,7 @@ from tests.faults.hostile import (
 )
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import always, until
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("hostile-instance")
 
@@ -29,7 +29,7 @@ TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 
 
 @pytest.fixture(scope="module")
-def honest() -> Iterator[LocalRedisServers]:
+def honest() -> Iterator[RedisServers]:
     """Run two real servers."""
     with quorum_of(2) as servers:
         yield servers
@@ -43,7 +43,7 @@ def hostile() -> Iterator[MisbehavingServer]:
 
 
 @pytest.fixture(scope="module")
-def pair(honest: LocalRedisServers, hostile: MisbehavingServer) -> Iterator[Cluster]:
+def pair(honest: RedisServers, hostile: MisbehavingServer) -> Iterator[Cluster]:
     """Run two nodes on the three servers."""
     with short_directory() as directory:
         settings = Settings([*honest.urls, hostile.url], lease=LEASE)

@@ -2,7 +2,6 @@
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.admin.reconfigure.purge import purge_server
 from leader.base import clock
 from leader.election.rules.calls import (
@@ -19,13 +18,12 @@ from tests.integration.instances_on_servers import (
     lease_client,
     take,
 )
+from tests.support.redis_servers import RedisServers
 
 DAY_MS = 24 * 3600 * 1000
 
 
-async def test_registry_stores_each_nodes_text_and_age(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_registry_stores_each_nodes_text_and_age(client: LeaseTestClient, server: RedisServers) -> None:
     """An empty text keeps the entry, a new text replaces it, and `-` leaves only a tombstone."""
     async with lease_client(server.urls[0], node="n2") as other:
         await other.send(registration="second: {}")
@@ -46,7 +44,7 @@ async def registry_texts(client: LeaseTestClient) -> dict[str, str]:
 
 
 async def test_cached_registry_text_is_not_fetched_again(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """The cache is shared between an agent's clients, so long texts add no cost to a heartbeat."""
     await client.send(registration="a" * 9000)
@@ -59,7 +57,7 @@ async def test_cached_registry_text_is_not_fetched_again(
 
 
 async def test_large_registry_is_read_completely_in_batches(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """No reply exceeds the size limit, and no entry is omitted."""
     for number in range(250):
@@ -69,7 +67,7 @@ async def test_large_registry_is_read_completely_in_batches(
 
 
 async def test_forgetting_a_node_leaves_only_a_tombstone(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """The tombstone overrides the node's entries on other servers."""
     await client.send(registration="here")
@@ -82,7 +80,7 @@ async def test_forgetting_a_node_leaves_only_a_tombstone(
 
 
 async def test_registry_entry_that_changes_during_a_read_is_not_cached_as_the_earlier_one(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """The index has the digest of the first entry, but the fetch finds the second. Then the first returns."""
     await client.send(registration="first")
@@ -92,7 +90,7 @@ async def test_registry_entry_that_changes_during_a_read_is_not_cached_as_the_ea
     assert await registry_texts(client) == {"n1": "first"}
 
 
-async def test_registry_entry_expires_after_a_day(client: LeaseTestClient, server: LocalRedisServers) -> None:
+async def test_registry_entry_expires_after_a_day(client: LeaseTestClient, server: RedisServers) -> None:
     """An entry dated in the future, because a clock was set back, is redated to now."""
     now = (await client.send()).wall_ms
     assert abs(now - clock.wall_ms()) < 60_000
@@ -110,7 +108,7 @@ async def test_registry_entry_expires_after_a_day(client: LeaseTestClient, serve
 
 @pytest.mark.parametrize("key", ["election:default", "configuration", "nodes"])
 async def test_key_of_wrong_type_is_reported_and_nothing_is_written(
-    client: LeaseTestClient, server: LocalRedisServers, key: str
+    client: LeaseTestClient, server: RedisServers, key: str
 ) -> None:
     """The key holds a string where a hash is expected."""
     admin(server, "SET", f"leader:test:{key}", "mine")
@@ -130,7 +128,7 @@ async def test_key_of_wrong_type_is_reported_and_nothing_is_written(
     ],
 )
 async def test_unreadable_lease_record_is_reported_with_its_key(
-    client: LeaseTestClient, server: LocalRedisServers, field: str, value: str, words: str
+    client: LeaseTestClient, server: RedisServers, field: str, value: str, words: str
 ) -> None:
     """This includes a record in a newer format."""
     await client.ask(ObserveLease())
@@ -140,7 +138,7 @@ async def test_unreadable_lease_record_is_reported_with_its_key(
     assert "leader:test:election:default" in str(refused.value)
 
 
-async def test_no_key_has_a_ttl(client: LeaseTestClient, server: LocalRedisServers) -> None:
+async def test_no_key_has_a_ttl(client: LeaseTestClient, server: RedisServers) -> None:
     """A server's clock must never decide when a lease ends."""
     await take(client, 7)
     await client.send(registration="me")
@@ -159,9 +157,7 @@ async def test_client_reports_server_version_and_round_trip_time(client: LeaseTe
     assert 0 < (client.instance.round_trip_ns or 0) < TIMEOUT_NS
 
 
-async def test_purge_deletes_only_the_clusters_keys(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_purge_deletes_only_the_clusters_keys(client: LeaseTestClient, server: RedisServers) -> None:
     """Afterwards the server behaves as if it had lost its data."""
     admin(server, "SET", "leader:other:election:default", "theirs")
     await take(client, 7)

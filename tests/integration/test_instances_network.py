@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
 from leader.election.notifications import publish_announcement
@@ -39,6 +38,7 @@ from tests.integration.instances_on_servers import (
     servers,
 )
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
+from tests.support.redis_servers import RedisServers
 
 TIMEOUT_MS = 200
 MAX_OVERRUN_MS = 1000
@@ -57,7 +57,7 @@ async def no_reply_problem(client: LeaseTestClient, *, times_out: bool = True) -
 
 
 async def test_missing_script_is_reloaded_within_the_call(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """NOSCRIPT is recovered from within the same deadline (resque-scheduler#298)."""
     await client.send()
@@ -70,7 +70,7 @@ async def test_missing_script_is_reloaded_within_the_call(
 
 
 async def test_idle_connection_closed_by_server_is_reopened_within_the_call(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """As after `timeout` or CLIENT KILL. No request was in flight, so no outcome is unknown."""
     await client.send()
@@ -81,7 +81,7 @@ async def test_idle_connection_closed_by_server_is_reopened_within_the_call(
 
 
 async def test_hung_server_times_out_on_new_and_open_connections(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """After SIGSTOP the server accepts connections but does not reply."""
     server.hang(0)
@@ -96,7 +96,7 @@ async def test_hung_server_times_out_on_new_and_open_connections(
 
 
 async def test_timed_out_request_may_execute_later_and_its_reply_is_discarded(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """A timeout means an unknown outcome (rule R8), and the next request gets its own reply."""
     seen = (await client.ask(ObserveLease())).record
@@ -111,9 +111,7 @@ async def test_timed_out_request_may_execute_later_and_its_reply_is_discarded(
     assert (await client.ask(ObserveLease())).record.state is LeaseState.HELD
 
 
-async def test_reply_to_cancelled_call_is_discarded(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_reply_to_cancelled_call_is_discarded(client: LeaseTestClient, server: RedisServers) -> None:
     """It is not mistaken for the reply to the next call."""
     await client.send()
     server.hang(0)
@@ -263,7 +261,7 @@ async def test_pausing_notifications_before_subscribing_has_no_effect(client: Le
 
 
 async def test_handover_announcement_reaches_subscribers(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """It arrives unchanged."""
     received: list[HandoverAnnouncement] = []
@@ -280,9 +278,7 @@ async def test_handover_announcement_reaches_subscribers(
     assert received == [announcement]
 
 
-async def test_malformed_notifications_are_ignored(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_malformed_notifications_are_ignored(client: LeaseTestClient, server: RedisServers) -> None:
     """Anybody may publish on a channel."""
     received: list[PublishedLeaseRecord] = []
     async with subscribed(client, received):
@@ -295,7 +291,7 @@ async def test_malformed_notifications_are_ignored(
 
 
 async def test_subscription_is_restored_after_server_restart(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """Later notifications are received."""
     received: list[PublishedLeaseRecord] = []
@@ -310,7 +306,7 @@ async def test_subscription_is_restored_after_server_restart(
 
 
 async def test_idle_subscription_is_pinged_and_kept(
-    client: LeaseTestClient, server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
+    client: LeaseTestClient, server: RedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The connection is not replaced when nothing is published."""
     # A stall of twice this interval closes the connection, so it must outlast scheduling delays.
@@ -322,7 +318,7 @@ async def test_idle_subscription_is_pinged_and_kept(
 
 
 async def test_half_open_subscription_is_replaced(
-    server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
+    server: RedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A half-open connection reports no error, so only the keepalive ping detects it."""
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.05)
@@ -336,18 +332,18 @@ async def test_half_open_subscription_is_replaced(
         await eventually(lambda: bool(subscribers(server) - before))
 
 
-def subscribers(server: LocalRedisServers) -> set[bytes]:
+def subscribers(server: RedisServers) -> set[bytes]:
     """Return the client ids of the subscribed connections."""
     return set(re.findall(rb"\bid=(\d+)", server.execute(0, "CLIENT", "LIST", "TYPE", "pubsub")))
 
 
-def pings(server: LocalRedisServers) -> int:
+def pings(server: RedisServers) -> int:
     """How often the server was pinged."""
     calls = re.search(rb"cmdstat_ping:calls=(\d+)", server.execute(0, "INFO", "commandstats"))
     return int(calls[1]) if calls else 0
 
 
-def has_subscriber(server: LocalRedisServers) -> bool:
+def has_subscriber(server: RedisServers) -> bool:
     """Whether somebody is subscribed to the channel."""
     return b"leader:test:0" in server.execute(0, "PUBSUB", "CHANNELS")
 

@@ -4,7 +4,6 @@ import contextlib
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import (
     MAX_TERM,
     LeaseRecordVersion,
@@ -30,6 +29,7 @@ from tests.integration.instances_on_servers import (
     take,
 )
 from tests.support.polling import eventually, until
+from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS
 
 LEASE_MS = CONFIGURATION.lease_ms
@@ -122,7 +122,7 @@ async def test_holder_can_renew_resume_and_release(client: LeaseTestClient) -> N
 
 
 async def test_client_with_another_configuration_may_only_observe_and_release(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """Rule R10: the last leader's configuration applies, and is returned with the node that wrote it."""
     await take(client, 7)
@@ -140,7 +140,7 @@ async def test_client_with_another_configuration_may_only_observe_and_release(
 
 
 async def test_incumbent_overwrites_another_configuration_on_a_fresh_record(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """Otherwise a server that lost its data could block the leader forever."""
     await take(client, 7)
@@ -207,7 +207,7 @@ async def test_heartbeat_executes_its_requests_in_order(client: LeaseTestClient)
     assert [answer.record.version.sequence for answer in reply.results] == [2, 3, 1]
 
 
-async def test_record_is_fresh_after_flush(client: LeaseTestClient, server: LocalRedisServers) -> None:
+async def test_record_is_fresh_after_flush(client: LeaseTestClient, server: RedisServers) -> None:
     """FLUSHALL deletes the record and its holder, but the process id stays the same."""
     await take(client, 7)
     before = (await client.send()).process
@@ -218,7 +218,7 @@ async def test_record_is_fresh_after_flush(client: LeaseTestClient, server: Loca
 
 
 async def test_record_is_fresh_after_restart_from_an_old_snapshot(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """The restored holder is dropped. The term is kept, and the sequence number continues."""
     await take(client, 7)
@@ -234,9 +234,7 @@ async def test_record_is_fresh_after_restart_from_an_old_snapshot(
     assert answer.record.process != before
 
 
-async def test_holder_survives_a_replication_id_change(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_holder_survives_a_replication_id_change(client: LeaseTestClient, server: RedisServers) -> None:
     """The id changes at a backup by replication and when the backlog is freed. Neither loses data."""
     await take(client, 7)
     before = await client.send()
@@ -272,7 +270,7 @@ async def test_rollback_by_replication_is_detected_after_the_backlog_is_freed(pr
     assert record.state is (LeaseState.HELD if program == "redis-6.2" else LeaseState.FRESH)
 
 
-def replicate(servers: LocalRedisServers, replica: int, master: int) -> None:
+def replicate(servers: RedisServers, replica: int, master: int) -> None:
     """Make one a replica of the other, and wait until it has all of its data."""
     host, port = servers.urls[master].removeprefix("redis://").split("/")[0].rsplit(":", 1)
     admin(servers, "CONFIG", "SET", "repl-diskless-sync-delay", "0", index=master)
@@ -284,7 +282,7 @@ def replicate(servers: LocalRedisServers, replica: int, master: int) -> None:
 
 
 async def test_promoted_replica_has_a_new_process_id_and_a_fresh_record(
-    client: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: RedisServers
 ) -> None:
     """After REPLICAOF and REPLICAOF NO ONE, the run_id is the same but the replication id differs."""
     await take(client, 7)

@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import servers
 from tests.integration.jobs_comparison import JOBS_LUA, JobsComparison, ModelMismatchError, jobs_comparison
 from tests.integration.jobs_outcomes import Outcome
 from tests.integration.jobs_script_mutants import SCRIPT_MUTANTS, ScriptMutant
 from tests.integration.sequences import ServerFault
+from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS
 
 SEEDS = range(3)
@@ -17,7 +17,7 @@ STEPS = 300
 
 
 @pytest.fixture(scope="module")
-def embedded_server() -> Iterator[LocalRedisServers]:
+def embedded_server() -> Iterator[RedisServers]:
     """The one server that is always installed."""
     with servers("valkey", save=True) as server:
         yield server
@@ -45,7 +45,7 @@ async def test_script_matches_model_in_every_outcome(program: str, figures: Call
 
 
 @pytest.mark.parametrize("mutant", SCRIPT_MUTANTS, ids=lambda mutant: mutant.name)
-async def test_comparison_detects_mutant(embedded_server: LocalRedisServers, mutant: ScriptMutant) -> None:
+async def test_comparison_detects_mutant(embedded_server: RedisServers, mutant: ScriptMutant) -> None:
     """Only a mismatch counts as detection. A Lua error in the mutant fails this test."""
     async with jobs_comparison(embedded_server, mutant.apply(JOBS_LUA)) as comparison:
         with pytest.raises(ModelMismatchError):

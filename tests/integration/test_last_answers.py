@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.agent import Agent
 from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
@@ -18,13 +17,14 @@ from leader.node.step_down import StepDownRequest
 from leader.redis_client.factory import make_instances
 from tests.integration.long_leases import seed_released_lease_async
 from tests.support.polling import eventually
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("last-answers")
 
 RELOAD_PLAN = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
 
 
-def build_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
+def build_agent(quorum: RedisServers, directory: Path, lease: str) -> Agent:
     """Build an agent without starting it. Its cluster is named after the directory."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
@@ -34,7 +34,7 @@ def build_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent
 
 
 async def test_handover_started_while_draining_clients_completes(
-    quorum: LocalRedisServers, tmp_path: Path
+    quorum: RedisServers, tmp_path: Path
 ) -> None:
     """A client's last request may be a step-down. All servers confirm the release before the exit."""
     await seed_released_lease_async(quorum, tmp_path.name)
@@ -52,7 +52,7 @@ async def test_handover_started_while_draining_clients_completes(
 
 
 async def test_agent_sends_heartbeats_but_no_claims_while_draining_clients(
-    quorum: LocalRedisServers, tmp_path: Path
+    quorum: RedisServers, tmp_path: Path
 ) -> None:
     """Draining may outlast a lease, and the next process would not know of a new claim."""
     agent, allowed = build_agent(quorum, tmp_path, "5s"), []
@@ -67,7 +67,7 @@ async def test_agent_sends_heartbeats_but_no_claims_while_draining_clients(
     assert allowed == [False]
 
 
-async def make_reloaded_leader(quorum: LocalRedisServers, directory: Path) -> Agent:
+async def make_reloaded_leader(quorum: RedisServers, directory: Path) -> Agent:
     """Build an agent that has not yet resumed the lease of its previous process."""
     await seed_released_lease_async(quorum, directory.name)
     before = build_agent(quorum, directory, "10s")
@@ -78,9 +78,7 @@ async def make_reloaded_leader(quorum: LocalRedisServers, directory: Path) -> Ag
     return build_agent(quorum, directory, "10s")
 
 
-async def test_agent_stopped_before_resuming_releases_the_lease(
-    quorum: LocalRedisServers, tmp_path: Path
-) -> None:
+async def test_agent_stopped_before_resuming_releases_the_lease(quorum: RedisServers, tmp_path: Path) -> None:
     """After a stop right after a reload, the previous process's lease must not be left to expire."""
     agent, events = await make_reloaded_leader(quorum, tmp_path), []
     agent.event_bus.subscribe(lambda change: events.append(change["event"]))
@@ -89,9 +87,7 @@ async def test_agent_stopped_before_resuming_releases_the_lease(
     assert "lost" in events
 
 
-async def test_step_down_requested_before_resuming_is_executed(
-    quorum: LocalRedisServers, tmp_path: Path
-) -> None:
+async def test_step_down_requested_before_resuming_is_executed(quorum: RedisServers, tmp_path: Path) -> None:
     """A request made during a reload reaches the new process first, before it knows any other node."""
     agent = await make_reloaded_leader(quorum, tmp_path)
     running = asyncio.create_task(agent.run(is_reloaded=True))

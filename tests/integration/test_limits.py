@@ -14,7 +14,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.benchmarks.meter import cpu_ns, memory
 from tests.support.agents import Node, Settings, term_of
@@ -22,6 +21,7 @@ from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, until
 from tests.support.ports import fetch, free_port
 from tests.support.processes import running
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("limits")
 
@@ -64,14 +64,14 @@ PORT = free_port()
 
 
 @pytest.fixture(scope="module")
-def leader(quorum: LocalRedisServers) -> Iterator[Node]:
+def leader(quorum: RedisServers) -> Iterator[Node]:
     """Run a leader that every user may query, also over TCP."""
     with single_leader(quorum, "10s", f'[api]\nlisten = "127.0.0.1:{PORT}"') as node:
         yield node
 
 
 @contextmanager
-def single_leader(quorum: LocalRedisServers, lease: str = "6s", more: str = "") -> Iterator[Node]:
+def single_leader(quorum: RedisServers, lease: str = "6s", more: str = "") -> Iterator[Node]:
     """Run the leader of a one-node cluster that every user may query."""
     with standalone_node(Settings(quorum.urls, lease=lease, more=more)) as node:
         node.environment["LEADER_CLUSTER"] = f"limits-{lease}"
@@ -165,7 +165,7 @@ def test_request_flood_by_unprivileged_user_does_not_delay_others(leader: Node, 
 @pytest.mark.slow
 @pytest.mark.saturating
 def test_is_leader_is_accepted_in_time_behind_a_backlog_of_flooding_connections(
-    quorum: LocalRedisServers, how: str
+    quorum: RedisServers, how: str
 ) -> None:
     """After a request for a stream or a malformed one, the agent has to discard the rest of their input."""
     with single_leader(quorum) as node:
@@ -174,7 +174,7 @@ def test_is_leader_is_accepted_in_time_behind_a_backlog_of_flooding_connections(
             assert_responsive(node, term, 1.5)
 
 
-def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(quorum: LocalRedisServers) -> None:
+def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(quorum: RedisServers) -> None:
     """The soft limit is raised to the hard limit, also after a reload."""
     with standalone_node(Settings(quorum.urls, lease="1s")) as node:
         node.environment["LEADER_CLUSTER"] = "hooks"
@@ -194,7 +194,7 @@ def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(quorum: Lo
         assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (4000, 4000)
 
 
-def test_low_open_file_limit_reserves_descriptors_for_redis(quorum: LocalRedisServers) -> None:
+def test_low_open_file_limit_reserves_descriptors_for_redis(quorum: RedisServers) -> None:
     """With a limit of 256 and a thousand clients, the agent can still reconnect to a server."""
     with single_leader(quorum) as node:
         node.stop()
@@ -210,7 +210,7 @@ def test_low_open_file_limit_reserves_descriptors_for_redis(quorum: LocalRedisSe
             assert_responsive(node, term, 1)
 
 
-def test_descriptor_exhaustion_causes_no_busy_loop(quorum: LocalRedisServers) -> None:
+def test_descriptor_exhaustion_causes_no_busy_loop(quorum: RedisServers) -> None:
     """New clients wait, and idle connections are closed to make room."""
     with single_leader(quorum) as node, ExitStack() as stack:
         for _ in range(50):

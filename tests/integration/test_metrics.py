@@ -10,11 +10,11 @@ import pytest
 from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S
+from tests.support.redis_servers import RedisServers
 from tests.support.unix import UnixConnection
 
 pytestmark = pytest.mark.xdist_group("metrics")
@@ -25,7 +25,7 @@ PROMETHEUS_METRICS = {"up"}
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def shared_cluster(quorum: RedisServers) -> Iterator[Cluster]:
     """Run one agent whose term survives a stall."""
     seed_released_lease(quorum)
     with (

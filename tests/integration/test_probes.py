@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 from tests.support.ports import fetch, free_port
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("probes")
 BAD_CONFIGURATION = 78
@@ -41,7 +41,7 @@ def ports() -> dict[str, int]:
 
 
 @pytest.fixture(scope="module")
-def shared_probed(shared_tcp: LocalRedisServers, ports: dict[str, int]) -> Iterator[Cluster]:
+def shared_probed(shared_tcp: RedisServers, ports: dict[str, int]) -> Iterator[Cluster]:
     """Run two agents that also listen on TCP."""
     settings = Settings(shared_tcp.urls, LEASE)
     with short_directory() as directory:
@@ -75,7 +75,7 @@ def test_tcp_listener_serves_reads(probed: Cluster, ports: dict[str, int]) -> No
         assert answers == {"GET": 200, "HEAD": 200, "OPTIONS": 200}, path
 
 
-def test_reload_opens_moves_and_closes_the_tcp_listener(shared_tcp: LocalRedisServers) -> None:
+def test_reload_opens_moves_and_closes_the_tcp_listener(shared_tcp: RedisServers) -> None:
     """It is off by default. If the new port is in use, the old one stays open."""
     first, second = free_port(), free_port()
     settings = Settings(shared_tcp.urls, LEASE, elections={"moved": 100})
@@ -115,7 +115,7 @@ def test_tcp_listener_stays_open_during_a_reload(probed: Cluster, ports: dict[st
     assert fetch(ports[leader.name], "/livez").status == 200
 
 
-def test_taken_port_exits_78(shared_tcp: LocalRedisServers) -> None:
+def test_taken_port_exits_78(shared_tcp: RedisServers) -> None:
     """The error names the address."""
     with ExitStack() as stack:
         other = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
@@ -128,7 +128,7 @@ def test_taken_port_exits_78(shared_tcp: LocalRedisServers) -> None:
 
 
 @pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the machine has no IPv6")
-def test_tcp_listener_supports_ipv6(shared_tcp: LocalRedisServers) -> None:
+def test_tcp_listener_supports_ipv6(shared_tcp: RedisServers) -> None:
     """The address is written in brackets."""
     port = free_port("::1")
     with standalone_node(
@@ -138,7 +138,7 @@ def test_tcp_listener_supports_ipv6(shared_tcp: LocalRedisServers) -> None:
         assert fetch(port, "/livez", host="::1").status == 200
 
 
-def test_livez_succeeds_and_readyz_fails_without_a_majority(shared_tcp: LocalRedisServers) -> None:
+def test_livez_succeeds_and_readyz_fails_without_a_majority(shared_tcp: RedisServers) -> None:
     """This holds for GET, HEAD and OPTIONS."""
     port = free_port()
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(2)]

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.admin.reconfigure.job_copy import copy_jobs
 from leader.base.clock import wall_ms
 from leader.base.durations import SECOND_NS
@@ -20,6 +19,7 @@ from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.fake_ssh import connect_by_fake_ssh
 from tests.support.node import CLUSTER, Node, ProcessResult, Settings
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("quorum-command")
 TIMEOUT_NS = 10 * SECOND_NS
@@ -27,7 +27,7 @@ HOUR_MS = 3_600_000
 
 
 @pytest.fixture(scope="module")
-def servers() -> Iterator[LocalRedisServers]:
+def servers() -> Iterator[RedisServers]:
     """Run three servers for the cluster and a spare one. A fifth is down."""
     with quorum_of(5, transport="tcp") as servers:
         servers.kill(4)
@@ -35,7 +35,7 @@ def servers() -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-def cluster(servers: LocalRedisServers) -> Iterator[Cluster]:
+def cluster(servers: RedisServers) -> Iterator[Cluster]:
     """Run two agents, one of which leads."""
     for index in range(4):
         servers.execute(index, "FLUSHALL")
@@ -58,7 +58,7 @@ def assert_refused(node: Node, message: str, *arguments: str) -> None:
     assert node.config.read_text() == before
 
 
-def test_another_database_of_a_listed_server_is_refused(cluster: Cluster, servers: LocalRedisServers) -> None:
+def test_another_database_of_a_listed_server_is_refused(cluster: Cluster, servers: RedisServers) -> None:
     """One server would get two votes."""
     other_database = servers.urls[0].removesuffix("/0") + "/1"
     assert_refused(cluster.nodes["a"], "the same Redis server", "--set", other_database)
@@ -103,7 +103,7 @@ def test_outdated_file_is_refused_by_the_check_and_repaired_on_all_nodes(cluster
     cluster.wait_for_leader()
 
 
-def test_outdated_server_list_is_repaired_with_set(cluster: Cluster, servers: LocalRedisServers) -> None:
+def test_outdated_server_list_is_repaired_with_set(cluster: Cluster, servers: RedisServers) -> None:
     """The servers store only a digest of their list."""
     a, b = cluster.nodes.values()
     connect_by_fake_ssh(a, b)
@@ -130,9 +130,7 @@ def test_outdated_server_list_is_repaired_with_set(cluster: Cluster, servers: Lo
     cluster.wait_for_leader()
 
 
-def test_run_copied_to_new_servers_still_enforces_the_gap(
-    cluster: Cluster, servers: LocalRedisServers
-) -> None:
+def test_run_copied_to_new_servers_still_enforces_the_gap(cluster: Cluster, servers: RedisServers) -> None:
     """The run's node is gone, so no agent would rewrite it."""
     old, new, down = (
         from_document({"cluster": CLUSTER, "quorum": {"instances": list(urls)}}, "test")

@@ -2,7 +2,6 @@
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
@@ -14,6 +13,7 @@ from leader.redis_client.connection import MAX_REPLY_BYTES
 from leader.redis_client.problems import RedisNoReplyError
 from leader.redis_client.script import LuaScript
 from tests.integration.instances_on_servers import LeaseTestClient, admin
+from tests.support.redis_servers import RedisServers
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def instance(client: LeaseTestClient) -> RedisServerClient:
     return client.instance
 
 
-def store_stamps(server: LocalRedisServers, count: int) -> dict[str, str]:
+def store_stamps(server: RedisServers, count: int) -> dict[str, str]:
     """Store and return stamps with the longest paths."""
     stamps = {f"notes/{number:0250}": f"{number:027}" for number in range(count)}
     admin(server, "HSET", "leader:test:record-stamps", *(text for pair in stamps.items() for text in pair))
@@ -30,7 +30,7 @@ def store_stamps(server: LocalRedisServers, count: int) -> dict[str, str]:
 
 
 async def test_stamps_beyond_the_reply_limit_are_read(
-    server: LocalRedisServers, instance: RedisServerClient
+    server: RedisServers, instance: RedisServerClient
 ) -> None:
     """So that limit does not restrict the number of tables."""
     stamps = store_stamps(server, MAX_REPLY_BYTES // 256)
@@ -38,7 +38,7 @@ async def test_stamps_beyond_the_reply_limit_are_read(
 
 
 async def test_stamps_are_read_under_the_acl_of_an_earlier_release(
-    server: LocalRedisServers, instance: RedisServerClient
+    server: RedisServers, instance: RedisServerClient
 ) -> None:
     """It lacks HSCAN."""
     stamps = store_stamps(server, 200)
@@ -48,7 +48,7 @@ async def test_stamps_are_read_under_the_acl_of_an_earlier_release(
 
 @pytest.mark.parametrize("rule", ["+hscan", "-hscan"])
 async def test_stamps_of_one_table_are_read(
-    server: LocalRedisServers, instance: RedisServerClient, rule: str
+    server: RedisServers, instance: RedisServerClient, rule: str
 ) -> None:
     """Most pages have none of them."""
     store_stamps(server, 2000)
@@ -58,7 +58,7 @@ async def test_stamps_of_one_table_are_read(
 
 
 async def test_scan_fails_if_its_connection_is_replaced(
-    server: LocalRedisServers, instance: RedisServerClient
+    server: RedisServers, instance: RedisServerClient
 ) -> None:
     """The cursor may be meaningless on the new one, and a partial sync must not count as complete."""
     store_stamps(server, 500)
@@ -70,7 +70,7 @@ async def test_scan_fails_if_its_connection_is_replaced(
 
 
 async def test_scan_of_too_many_stamps_fails(
-    server: LocalRedisServers, instance: RedisServerClient, monkeypatch: pytest.MonkeyPatch
+    server: RedisServers, instance: RedisServerClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A hostile server must not fill the agent's memory."""
     monkeypatch.setattr(redis_calls, "MAX_SCANNED_CHARS", 10_000)
@@ -90,7 +90,7 @@ async def test_page_ends_with_the_record_that_fills_it(instance: RedisServerClie
 
 
 async def test_script_is_sent_only_to_a_server_that_lacks_it(
-    server: LocalRedisServers, instance: RedisServerClient
+    server: RedisServers, instance: RedisServerClient
 ) -> None:
     """Its source is larger than a page, and every agent would send it on each new connection."""
     admin(server, "SCRIPT", "FLUSH")

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.integration.long_leases import LONG_LEASE_S, RESTART_LEASE_S, long_lease_cluster
 from tests.support.agents import Cluster, Node, hang, hung, term_of
 from tests.support.node import Process
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.redis_servers import RedisServers
 from tests.support.stubborn_job import StubbornJob
 
 pytestmark = pytest.mark.needs("setsid")
@@ -60,7 +60,7 @@ def successor_checking(cluster: Cluster, job: StubbornJob) -> Iterator[None]:
     assert survivors.read_text() == ""
 
 
-FaultInjector = Callable[[Node, LocalRedisServers], None]
+FaultInjector = Callable[[Node, RedisServers], None]
 
 
 FAULTS: dict[str, FaultInjector] = {

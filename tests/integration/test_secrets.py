@@ -19,7 +19,6 @@ import psutil
 import pytest
 import redis
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base.clock import now_ns
 from leader.cli.main import main
@@ -28,6 +27,7 @@ from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import lease_client
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, until
+from tests.support.redis_servers import RedisServers
 from tests.support.unix import UnixConnection
 
 WORD = "kanarienvogel"
@@ -62,13 +62,13 @@ ROUTES = (
 )
 
 
-def require_password(quorum: LocalRedisServers, index: int) -> None:
+def require_password(quorum: RedisServers, index: int) -> None:
     """Make a server require a password, and accept any of ours."""
     assert quorum.execute(index, "ACL", "SETUSER", "root", "on", "nopass", "+@all") == b"+OK\r\n"
     set_passwords(quorum, index, *PASSWORDS)
 
 
-def set_passwords(quorum: LocalRedisServers, index: int, *passwords: str) -> None:
+def set_passwords(quorum: RedisServers, index: int, *passwords: str) -> None:
     """Make a server accept only these passwords, and disconnect its clients."""
     path = quorum.urls[index].removeprefix("unix://")
     with redis.Redis(unix_socket_path=path, username="root", password="any") as client:
@@ -87,7 +87,7 @@ def with_password(urls: list[str], escaped: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def running_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def running_cluster(quorum: RedisServers) -> Iterator[Cluster]:
     """Run three nodes that get passwords from URLs, variables and files, and log in different modes."""
     with short_directory() as directory:
         more = (
@@ -155,7 +155,7 @@ def sees_all(node: Node) -> bool:
     return not any(node.problems().values())
 
 
-def break_servers(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def break_servers(cluster: Cluster, quorum: RedisServers) -> None:
     """Make one server refuse all passwords, and kill another."""
     set_passwords(quorum, 0, "another")
     quorum.kill(1)
@@ -173,7 +173,7 @@ def break_configurations(cluster: Cluster) -> None:
         until(lambda node=node: "not reloaded" in node.log(), "the reload is refused")
 
 
-def repair(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def repair(cluster: Cluster, quorum: RedisServers) -> None:
     """Repair the servers and configurations, and reload."""
     set_passwords(quorum, 0, *PASSWORDS)
     quorum.restart(1, keep_data=False)

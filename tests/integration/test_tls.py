@@ -7,7 +7,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import servers
 from tests.integration.long_leases import LONG_LEASE_S
 from tests.integration.tls_servers import tls_options
@@ -15,6 +14,7 @@ from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directo
 from tests.support.certificates import Authority
 from tests.support.polling import until
 from tests.support.ports import free_port
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.needs("redis-server", "openssl")  # the embedded server has no TLS
 
@@ -35,7 +35,7 @@ ALTERNATIVE_CODES = {"strict": "instance-certificate", "secured": "instance-prot
 class TlsServer:
     """A server and its TLS port."""
 
-    quorum: LocalRedisServers
+    quorum: RedisServers
     port: int
 
 

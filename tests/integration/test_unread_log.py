@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Node, Settings, record_of
 from tests.support.lone import standalone_node
 from tests.support.polling import until
+from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("unread-log")
 
@@ -38,7 +38,7 @@ def start_logging_to(pipe: Path, node: Node) -> None:
 
 
 def test_agent_with_blocked_stderr_leads_responds_and_releases(
-    shared_tcp: LocalRedisServers, full_pipe: Path
+    shared_tcp: RedisServers, full_pipe: Path
 ) -> None:
     """Its standard error accepts nothing, like a terminal after Ctrl-S."""
     seed_released_lease(shared_tcp)

@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import now_ns
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, hung, short_directory, term_of
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.redis_servers import RedisServers
 from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
 pytestmark = [
@@ -31,7 +31,7 @@ STUBBORN = 'trap "" TERM; touch {}; while :; do sleep 9; done'
 
 
 @pytest.fixture
-def servers() -> Iterator[LocalRedisServers]:
+def servers() -> Iterator[RedisServers]:
     """Run new servers, which have no lease or configuration from other tests."""
     with seeded_quorum() as quorum:
         yield quorum
@@ -56,9 +56,7 @@ class Machine:
 
 
 @contextmanager
-def machines(
-    quorum: LocalRedisServers, names: str = "a", lease_s: int = LEASE_S
-) -> Iterator[dict[str, Machine]]:
+def machines(quorum: RedisServers, names: str = "a", lease_s: int = LEASE_S) -> Iterator[dict[str, Machine]]:
     """Yield machines with watchdogs, whose agents are not started yet."""
     with short_directory() as directory, ExitStack() as stack:
         cluster = Cluster(directory, Settings(quorum.urls, f"{lease_s}s"), names, quorum)
@@ -80,7 +78,7 @@ def ensure_leading(machine: Machine) -> Machine:
 
 
 @pytest.fixture
-def machine(servers: LocalRedisServers) -> Iterator[Machine]:
+def machine(servers: RedisServers) -> Iterator[Machine]:
     """Provide one machine, whose agent is not started yet."""
     with machines(servers) as made:
         yield made["a"]
@@ -104,7 +102,7 @@ def test_leader_feeds_the_watchdog_and_disarms_it_on_handover(machine):
 
 
 def test_frozen_leader_is_reset_before_another_node_leads(
-    servers: LocalRedisServers,
+    servers: RedisServers,
 ) -> None:
     """The reset precedes the successor's first confirmation."""
     with machines(servers, "ab") as made:
@@ -120,7 +118,7 @@ def test_frozen_leader_is_reset_before_another_node_leads(
         assert not first.node.runs
 
 
-def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) -> None:
+def test_lost_majority_does_not_reset_the_machine(servers: RedisServers) -> None:
     """The agent stops leading, and kills even a job that ignores SIGTERM, before the watchdog fires."""
     with machines(servers, lease_s=8) as made, short_directory() as directory:
         # The job must end and the device be disarmed within this margin.
@@ -140,7 +138,7 @@ def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) ->
 
 
 def test_reload_keeps_the_watchdog_armed_unless_it_is_turned_off(
-    servers: LocalRedisServers,
+    servers: RedisServers,
 ) -> None:
     """The new process inherits the open device, without a magic close or a long gap."""
     # Nothing feeds the device while the new process starts, and its timeout depends on the lease.

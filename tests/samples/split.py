@@ -5,7 +5,6 @@ from functools import partial
 
 import redis
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.e2e.released import Release
 from tests.samples.maintenance import JOBS_SECTION, read_messages
 from tests.samples.outage import STEP_TIMEOUT_S, wait_for_records
@@ -15,6 +14,7 @@ from tests.support.example_jobs import install_crontab
 from tests.support.gated_jobs import stored_records
 from tests.support.polling import until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
+from tests.support.redis_servers import RedisServers
 from tests.support.services import wait_for_state
 
 AGENT = f"""
@@ -51,7 +51,7 @@ def record_split(release: Release) -> dict[str, str]:
         return files | until(read_files, "the records stop changing", poll_s=1)
 
 
-def start_twice(a: Node, b: Node, quorum: LocalRedisServers) -> None:
+def start_twice(a: Node, b: Node, quorum: RedisServers) -> None:
     """Run a job on b, and again on a, after the only server has lost its data while b is down."""
 
     def start_as_leader(node: Node) -> None:

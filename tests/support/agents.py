@@ -13,7 +13,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.process_group import KillOnExitProcessGroup
 from tests.support.node import (
     CLUSTER,
@@ -28,6 +27,7 @@ from tests.support.node import (
 )
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.ports import reserve_ports
+from tests.support.redis_servers import RedisServers
 
 __all__ = [
     "CLUSTER",
@@ -80,7 +80,7 @@ class Cluster:
     """Nodes that share one quorum."""
 
     def __init__(
-        self, directory: Path, settings: Settings, names: str = "abc", quorum: LocalRedisServers | None = None
+        self, directory: Path, settings: Settings, names: str = "abc", quorum: RedisServers | None = None
     ) -> None:
         """Create the nodes. `quorum` optionally gives access to the servers behind the URLs."""
         self.directory = directory
@@ -245,7 +245,7 @@ def term_of(node: Node, election: str = "default") -> int:
     return answer.term
 
 
-def record_of(quorum: LocalRedisServers, index: int, election: str = "default") -> dict[str, str]:
+def record_of(quorum: RedisServers, index: int, election: str = "default") -> dict[str, str]:
     """Return the raw fields of an election's record on one server."""
     reply = quorum.execute(index, "HGETALL", f"leader:{CLUSTER}:election:{election}").decode().split("\r\n")
     words = reply[2::2]
@@ -255,10 +255,10 @@ def record_of(quorum: LocalRedisServers, index: int, election: str = "default") 
 @contextmanager
 def quorum_of(
     count: int = 3, *, transport: str = "unix", save: bool = False, options: Sequence[str] = ()
-) -> Iterator[LocalRedisServers]:
+) -> Iterator[RedisServers]:
     """Run real Redis servers in a temporary directory."""
     with short_directory() as directory:
-        quorum = LocalRedisServers(
+        quorum = RedisServers(
             directory, count, "tcp" if transport == "tcp" else "unix", save=save, options=options
         )
         reserve_ports(quorum.urls)
@@ -266,14 +266,14 @@ def quorum_of(
             yield quorum
 
 
-def hang(quorum: LocalRedisServers, count: int = 3) -> None:
+def hang(quorum: RedisServers, count: int = 3) -> None:
     """Suspend the first `count` servers."""
     for index in range(count):
         quorum.hang(index)
 
 
 @contextmanager
-def hung(quorum: LocalRedisServers, count: int = 3) -> Iterator[None]:
+def hung(quorum: RedisServers, count: int = 3) -> Iterator[None]:
     """Suspend the first `count` servers during the block."""
     hang(quorum, count)
     try:

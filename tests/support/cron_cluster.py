@@ -17,7 +17,6 @@ from typing import Any, Self
 import psutil
 import pytest
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import wall_ms
 from leader.base.process_group import KillOnExitProcessGroup
 from tests.chaos.clocks import WallClock, compiled_shim
@@ -26,6 +25,7 @@ from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.node import PROJECT, Node, Process, ProcessResult, Settings
 from tests.support.polling import until
 from tests.support.processes import run, spawn
+from tests.support.redis_servers import RedisServers
 
 needs_cron_cluster = pytest.mark.needs("root", "cron", "unshare", "nsenter", "mount", "gcc")
 
@@ -160,7 +160,7 @@ class CronCluster(Cluster):
 
     nodes: dict[str, CronNode]
 
-    def __init__(self, directory: Path, settings: Settings, quorum: LocalRedisServers) -> None:
+    def __init__(self, directory: Path, settings: Settings, quorum: RedisServers) -> None:
         super().__init__(directory, settings, "", quorum)
         directory.chmod(0o755)
         (directory / "runs").touch()

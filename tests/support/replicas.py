@@ -15,11 +15,11 @@ from pathlib import Path
 
 import psutil
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base import clock
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.support.agents import quorum_of, short_directory
 from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.redis_servers import RedisServers
 
 PROGRAMS = Path(sys.executable).parent
 IN_NAMESPACE = ("setpriv", "--pdeathsig=KILL", "unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
@@ -105,7 +105,7 @@ class Replica:
 class ReplicaGroup:
     """The replicas of one image. They share the directory `app`, and a wall clock that a test can set."""
 
-    def __init__(self, directory: Path, servers: LocalRedisServers) -> None:
+    def __init__(self, directory: Path, servers: RedisServers) -> None:
         self.servers = servers
         self.directory, self.app = directory, directory / "app"
         self.app.mkdir()

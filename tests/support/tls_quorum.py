@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from tests.integration.tls_servers import tls_options
 from tests.support.certificates import Authority
 from tests.support.ports import free_port
+from tests.support.redis_servers import RedisServers
 
 SERVERS = 3
 USER, PASSWORD = "agent", "password"
@@ -28,9 +28,7 @@ class TlsQuorum:
         pair = authority.issue("server")
         user = ("--user", USER, "on", f">{PASSWORD}", "~*", "&*", "+@all")
         self.servers = [
-            LocalRedisServers(
-                directory / str(port), 1, options=[*tls_options(port, pair, self.ca_file), *user]
-            )
+            RedisServers(directory / str(port), 1, options=[*tls_options(port, pair, self.ca_file), *user])
             for port in self.ports
         ]
 
@@ -56,7 +54,7 @@ class TlsQuorum:
         yield
         # All at once, since each start waits until the server is ready.
         with ThreadPoolExecutor(SERVERS) as pool:
-            list(pool.map(LocalRedisServers.start, self.servers))
+            list(pool.map(RedisServers.start, self.servers))
 
 
 def tls_url(port: int) -> str:

@@ -18,7 +18,6 @@ from leader.admin.demo import dev_quorum as dev
 from leader.admin.demo import local_servers as embedded
 from leader.admin.demo.crontab import ONCE, DemoTick, summarize_ticks
 from leader.admin.demo.dev_quorum import join_dev_quorum
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.admin.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
 from leader.agent.agent import Agent
 from leader.agent.runtime_files import AgentPaths, SocketsAndLocks
@@ -48,6 +47,7 @@ from leader.node.hooks import LeadershipHookRunner
 from leader.redis_client.executable import PROGRAM_VARIABLE
 from tests.support.fake_server import fake_unix_server
 from tests.support.polling import WAIT_TIMEOUT_S
+from tests.support.redis_servers import RedisServers
 from tests.unit.api import fakes
 
 
@@ -247,7 +247,7 @@ def test_unresponsive_local_redis_error_names_log_file(
     monkeypatch.setenv(PROGRAM_VARIABLE, str(program))
     monkeypatch.setattr(embedded, "_START_TIMEOUT_NS", 100_000_000)
     with pytest.raises(RedisServerUnusableError, match=r"does not answer.*/.*log$"):
-        with LocalRedisServers(tmp_path / "q", 1):
+        with RedisServers(tmp_path / "q", 1):
             pass
 
 

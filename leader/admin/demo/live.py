@@ -8,7 +8,6 @@ import threading
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from types import TracebackType
 from typing import Any, Self
 
 from leader.admin.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
@@ -122,9 +121,7 @@ class DemoChapterRunner:
         self._thread.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._cluster.cancel_waits()
         self._thread.join()
 

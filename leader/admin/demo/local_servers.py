@@ -1,28 +1,23 @@
-"""Local Redis servers for `--dev`, the demo and the tests.
+"""Local Redis servers for `--dev` and the demo.
 
-Each server has its own process and directory, and persists nothing by default. All share a process group
+Each server has its own process, directory and Unix socket, and persists nothing. All share a process group
 that is killed when the owner exits.
 """
 
-import contextlib
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from types import TracebackType
-from typing import Literal, Self
+from typing import Self
 
 from leader.base import clock
 from leader.base.process_group import KillOnExitProcessGroup
 from leader.errors import RedisServerUnusableError
 from leader.redis_client.connection import execute_blocking
 from leader.redis_client.executable import find_server, server_name
-
-SocketKind = Literal["unix", "tcp"]
 
 _MAX_SOCKET_PATH_BYTES = 107 if sys.platform == "linux" else 103  # bytes; unix(7), sun_path
 _START_TIMEOUT_NS = 10_000_000_000
@@ -34,32 +29,18 @@ _POLL_S = 0.002
 class LocalRedisServers:
     """A set of independent local Redis servers. Use it as a context manager, or call `start` and `stop`.
 
-    Methods select a server by its zero-based index. Pass `save=True` to allow snapshots with `save_now`.
+    Methods select a server by its zero-based index.
     """
 
-    def __init__(
-        self,
-        directory: Path,
-        count: int = 3,
-        transport: SocketKind = "unix",
-        *,
-        save: bool = False,
-        options: Sequence[str] = (),
-        program: Path | None = None,
-    ) -> None:
-        """Prepare the servers without starting them. `options` are extra command-line arguments.
+    def __init__(self, directory: Path, count: int, program: Path | None = None) -> None:
+        """Prepare the servers without starting them.
 
         Raises:
             RedisServerUnusableError: no server is installed, or `directory` is too long for Unix sockets.
         """
         self._program = program or find_server()
-        self._saves = save
         self._owner = KillOnExitProcessGroup()
-        ports = [0] * count if transport == "unix" else _free_ports(count)
-        self._servers = [
-            _RedisProcess(directory / str(number), port, options)
-            for number, port in enumerate(ports, start=1)
-        ]
+        self._servers = [RedisProcess(directory / str(number)) for number in range(1, count + 1)]
 
     @property
     def urls(self) -> list[str]:
@@ -81,7 +62,7 @@ class LocalRedisServers:
         self._run([server for server in self._servers if not server.is_running])
 
     def stop(self) -> None:
-        """Kill all servers, keeping their snapshots."""
+        """Kill all servers."""
         for server in self._servers:
             server.kill()
         self._owner.close()
@@ -99,36 +80,20 @@ class LocalRedisServers:
         """Resume a suspended server with SIGCONT."""
         os.kill(self.pid(index), signal.SIGCONT)
 
-    def restart(self, index: int, *, keep_data: bool) -> None:
-        """Kill one server and start it again, from its last snapshot if `keep_data` is set.
+    def restart(self, index: int) -> None:
+        """Kill one server and start it again.
 
         Raises:
             RedisServerUnusableError: it failed to start.
         """
-        server = self._servers[index]
-        server.kill()
-        if not keep_data:
-            server.delete_snapshots()
-        self._run([server])
-
-    def save_now(self, index: int) -> None:
-        """Save one Redis server's data to disk, so that `restart(keep_data=True)` can restore it."""
-        assert self._saves, "these servers keep nothing: LocalRedisServers(…, save=True)"
-        self.execute(index, "SAVE")
+        self.kill(index)
+        self._run([self._servers[index]])
 
     def flush(self, index: int) -> None:
         """Delete all keys on one server."""
-        self.execute(index, "FLUSHALL")
+        self._servers[index].execute(["FLUSHALL"])
 
-    def execute(self, index: int, *command: str) -> bytes:
-        """Send a command to one server and return the start of its raw reply.
-
-        Raises:
-            OSError: the server did not reply.
-        """
-        return self._servers[index].execute(command)
-
-    def _run(self, servers: Sequence["_RedisProcess"]) -> None:
+    def _run(self, servers: Sequence["RedisProcess"]) -> None:
         for server in servers:
             server.spawn(self._program, self._owner.id)
         deadline = clock.now_ns() + _START_TIMEOUT_NS
@@ -143,39 +108,36 @@ class LocalRedisServers:
         self.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
 
-class _RedisProcess:
-    """One Redis process on a loopback port, or on a Unix socket if the port is 0."""
+class RedisProcess:
+    """One Redis process. Its Unix socket lies beside its directory."""
 
-    def __init__(self, directory: Path, port: int, options: Sequence[str]) -> None:
+    def __init__(self, directory: Path) -> None:
         self.directory = directory.absolute()
         self.process: subprocess.Popen[bytes] | None = None
         self._log_offset = 0
-        self._address: str | tuple[str, int] = ("127.0.0.1", port)
-        self.url = f"redis://127.0.0.1:{port}/0"
-        listen_args: tuple[str, ...] = ("--port", str(port), "--bind", "127.0.0.1")
-        if not port:
-            self._address = path = str(self.directory.with_suffix(".sock"))
-            self.url = f"unix://{path}"
-            listen_args = ("--port", "0", "--unixsocket", path, "--unixsocketperm", "700")
-            if len(os.fsencode(path)) > _MAX_SOCKET_PATH_BYTES:
-                raise RedisServerUnusableError(
-                    f"the path {path} is too long for a Unix socket ({_MAX_SOCKET_PATH_BYTES} "
-                    "bytes at most); "
-                    "choose a directory with a shorter one"
-                )
-        self._options = (*listen_args, *options)
+        self._address, self.url, self.options = self._endpoint()
+
+    def _endpoint(self) -> tuple[str, str, tuple[str, ...]]:
+        """Return the server's address, its URL, and the options that make it listen there."""
+        path = str(self.directory.with_suffix(".sock"))
+        if len(os.fsencode(path)) > _MAX_SOCKET_PATH_BYTES:
+            raise RedisServerUnusableError(
+                f"the path {path} is too long for a Unix socket ({_MAX_SOCKET_PATH_BYTES} bytes at most); "
+                "choose a directory with a shorter one"
+            )
+        return path, f"unix://{path}", ("--port", "0", "--unixsocket", path, "--unixsocketperm", "700")
 
     @property
     def is_running(self) -> bool:
+        """Whether it has been started, and has not exited."""
         return self.process is not None and self.process.poll() is None
 
     def spawn(self, program: Path, group: int) -> None:
+        """Start the server in a process group, without waiting for it."""
         self.directory.mkdir(parents=True, exist_ok=True)
         self._log_offset = len(self._read_log())
         self.process = subprocess.Popen(
@@ -183,7 +145,7 @@ class _RedisProcess:
                 server_name(program),
                 *("--save", "", "--appendonly", "no", "--dir", str(self.directory)),
                 *("--logfile", str(self._log), "--daemonize", "no"),
-                *self._options,
+                *self.options,
             ],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
@@ -195,6 +157,7 @@ class _RedisProcess:
         )
 
     def wait_until_ready(self, deadline_ns: int) -> None:
+        """Wait until the server accepts commands, or raise `RedisServerUnusableError`."""
         assert self.process is not None
         while not self._is_ready():
             if self.process.poll() is not None:
@@ -205,17 +168,15 @@ class _RedisProcess:
             time.sleep(_POLL_S)
 
     def execute(self, command: Sequence[str]) -> bytes:
+        """Send a command and return the start of its raw reply, or raise `OSError`."""
         return execute_blocking(self._address, command, _REPLY_TIMEOUT_S)
 
     def kill(self) -> None:
+        """Kill the server if it runs, and wait for its exit."""
         process, self.process = self.process, None
         if process is not None:
             process.kill()
             process.wait()
-
-    def delete_snapshots(self) -> None:
-        for snapshot in self.directory.glob("*.rdb"):
-            snapshot.unlink()
 
     @property
     def _log(self) -> Path:
@@ -224,7 +185,7 @@ class _RedisProcess:
     def _is_ready(self) -> bool:
         """Return whether this Redis server accepts commands. An authentication error counts as ready.
 
-        The server's log is checked too, since the reply could come from another server on the same port.
+        The server's log is checked too, since the reply could come from another server at the same address.
         """
         if _READY not in self._read_log()[self._log_offset :]:
             return False
@@ -243,12 +204,3 @@ class _RedisProcess:
     def _last_log_line(self) -> str:
         lines = self._read_log()[self._log_offset :].strip().splitlines()
         return lines[-1] if lines else f"nothing in its log {self._log}; try it by hand"
-
-
-def _free_ports(count: int) -> list[int]:
-    """Find `count` distinct ports that are currently unused."""
-    with contextlib.ExitStack() as held:
-        listeners = [held.enter_context(socket.socket()) for _ in range(count)]
-        for listener in listeners:
-            listener.bind(("127.0.0.1", 0))
-        return [listener.getsockname()[1] for listener in listeners]

@@ -8,7 +8,6 @@ import threading
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from pathlib import Path
-from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from leader.admin.demo.crontab import DemoCronScheduler
@@ -90,9 +89,7 @@ class DemoCluster:
             self._stack = stack.pop_all()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.cancel_waits()
         self._stack.close()
 
@@ -238,7 +235,7 @@ class DemoCluster:
     def heal_instance(self, name: str) -> None:
         """Restart a killed server without data, or resume a suspended one."""
         if self.states[name] == KILLED:
-            self.quorum.restart(INSTANCES.index(name), keep_data=False)
+            self.quorum.restart(INSTANCES.index(name))
         elif self.states[name] == HUNG:
             self.quorum.resume(INSTANCES.index(name))
         self.states[name] = UP

@@ -15,11 +15,11 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.clock import utc_iso
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.logs import TextLogFormatter, log
 from tests.support.node import Settings
+from tests.support.redis_servers import RedisServers
 from tests.virtual.harness import patches, stand_ins  # noqa: F401 - the import registers the stand-ins
 from tests.virtual.harness.alerts import AlertReceiver
 from tests.virtual.harness.loop import VirtualTimeLoop
@@ -41,7 +41,7 @@ MAX_DURATION_S = 90 * 86_400
 class VirtualCluster:
     """Machines with an agent and cron each, and three Redis servers, which the first three machines host."""
 
-    def __init__(self, directory: Path, servers: LocalRedisServers, seed: int) -> None:
+    def __init__(self, directory: Path, servers: RedisServers, seed: int) -> None:
         self.directory = directory
         self.loop = VirtualTimeLoop(seed)
         self.servers = [RedisServer(self, servers, index) for index in range(len(servers.urls))]

@@ -13,7 +13,7 @@ import termios
 from contextlib import suppress
 from socket import socket as real_socket
 
-from leader.admin.demo.local_servers import LocalRedisServers
+from tests.support.redis_servers import RedisServers
 from tests.virtual.harness.loop import CURRENT_PROCESS
 from tests.virtual.harness.process import wait_readable
 
@@ -27,7 +27,7 @@ LARGE_REPLY_BYTES = 16_384
 class RedisServer:
     """One server of the quorum."""
 
-    def __init__(self, cluster, servers: LocalRedisServers, index: int) -> None:
+    def __init__(self, cluster, servers: RedisServers, index: int) -> None:
         self.address = f"192.0.2.{11 + index}", PORT
         self.url = f"redis://{self.address[0]}:{PORT}/0"
         self.path = servers.urls[index].removeprefix("unix://")
