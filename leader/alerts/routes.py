@@ -4,12 +4,11 @@ from collections.abc import Awaitable, Callable
 
 from leader.alerts.service import AlertService
 from leader.base.steps import Steps
-from leader.errors import Refused
 from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
-    error_response,
+    deferred_action,
     json_response,
     json_response_in_steps,
     respond_in_slices,
@@ -62,11 +61,8 @@ class AlertRoutes:
         """Check the client's permission at once, and send a test alert asynchronously."""
         if denial := self._permissions.control_denial_reason(request.peer):
             return self._permissions.deny(request, denial)
-        return deferred(self._send_test_alert)
+        return deferred_action(self._send_test_alert)
 
     async def _send_test_alert(self) -> HttpResponse:
-        try:
-            errors = await self._service().send_test()
-        except Refused as error:
-            return error_response(409, str(error))
+        errors = await self._service().send_test()
         return json_response(200, {"results": [{"delivered": not text, "error": text} for text in errors]})

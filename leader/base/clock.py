@@ -19,6 +19,11 @@ def now_ns() -> int:
     return time.clock_gettime_ns(_SUSPEND_PROOF)
 
 
+def to_wall_ms(at_ns: int) -> int:
+    """Convert a time of `now_ns` to Unix milliseconds, according to the wall clock as it is set now."""
+    return wall_ms() - (now_ns() - at_ns) // 1_000_000
+
+
 def uptime_ns() -> int:
     """Return the nanoseconds since boot according to `/proc/uptime`, which has a resolution of 10 ms.
 

@@ -407,10 +407,10 @@ def labelled_name(name: StyledText, label: JobLabel | None) -> StyledText:
     return StyledText(text, narrow_text=narrow)
 
 
-def name_column(names: Iterable[StyledText], min_width: int, preferred_rank: int = 5) -> TableColumn:
+def name_column(names: Iterable[StyledText], min_width: int) -> TableColumn:
     """Return a column for these results of `labelled_name`. A chosen name may be cut to `min_width`.
 
-    A label is cut before a column up to `preferred_rank` is dropped, or one long command would cost every
+    A label is cut before a column up to rank 5 is dropped, or one long command would cost every
     row its duration and schedule. But only their labels tell the jobs of one program apart, such as ten that
     are called `php-` and a digest. Those keep the characters up to their difference, and a few more.
     """
@@ -425,9 +425,7 @@ def name_column(names: Iterable[StyledText], min_width: int, preferred_rank: int
         if program == next_program:
             common = commonprefix([label, next_label])  # noqa: RUF071 - these are no paths
             required.append(start + min(len(common) + MIN_DIFFERING_CHARS, DISTINCT_CHARS) + 1)
-    return TableColumn(
-        "JOB", min_width=max(required), preferred_width=max(preferred), preferred_rank=preferred_rank
-    )
+    return TableColumn("JOB", min_width=max(required), preferred_width=max(preferred), preferred_rank=5)
 
 
 def with_labels(jobs: Sequence[JobStatusPresenter], labels: JobLabels) -> list[JobStatusPresenter]:

@@ -15,7 +15,9 @@ from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
 from leader.base.scheduling import run_in_slices
 from leader.base.steps import Steps, collect, run_slice
+from leader.errors import Refused
 from leader.http_server.peers import PeerCredentials
+from leader.http_server.request_body import BadRequestError
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
 """Methods allowed on read-only routes; load balancers probe with HEAD or OPTIONS."""
@@ -81,6 +83,20 @@ class HttpResponse:
 def deferred(produce: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
     """Build a response that a coroutine will produce later."""
     return HttpResponse(200, produce=produce)
+
+
+def deferred_action(act: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
+    """Build a deferred response, with status 400 if `act` finds the request invalid, or 409 if it refuses."""
+
+    async def produce() -> HttpResponse:
+        try:
+            return await act()
+        except BadRequestError as error:
+            return error_response(400, str(error))
+        except Refused as error:
+            return error_response(409, str(error))
+
+    return deferred(produce)
 
 
 def sliced(request: HttpRequest, compute: Callable[[], Steps[HttpResponse]]) -> HttpResponse:

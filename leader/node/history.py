@@ -242,7 +242,7 @@ class LeadershipHistory:
         """Extend an ongoing leadership, and save its duration at the first renewal of each minute."""
         if renewed is None:
             return
-        entry.renewed, renewed_ms = renewed, _to_wall_ms(renewed)
+        entry.renewed, renewed_ms = renewed, clock.to_wall_ms(renewed)
         is_saved = entry.lasted_ms and renewed_ms // MINUTE_MS == entry.saved_until_ms // MINUTE_MS
         if not is_saved and renewed_ms > entry.began_ms and _period_key(entry) in self._periods:
             entry.lasted_ms = renewed_ms - entry.began_ms
@@ -263,14 +263,14 @@ class LeadershipHistory:
         entry = self._entries.get((end.election, end.term))
         if entry is None or (entry.cause, entry.reason) == (end.cause, end.reason):
             return
-        entry.end_noticed_ms = _to_wall_ms(at)
+        entry.end_noticed_ms = clock.to_wall_ms(at)
         if entry.ended_ms is None:
             if entry.renewed is None and not entry.released:
                 entry.ended_ms, entry.unseen = entry.saved_until_ms, True
             else:
                 if end.cause == LeadershipEndCause.FROZEN and entry.renewed is not None:
                     at = max(entry.renewed, entry.since or 0)
-                entry.ended_ms, entry.lasted_ms = _to_wall_ms(at), _duration_ms(entry, at)
+                entry.ended_ms, entry.lasted_ms = clock.to_wall_ms(at), _duration_ms(entry, at)
             if self._ongoing.get(entry.election) is entry:
                 del self._ongoing[entry.election]
         entry.cause, entry.reason = end.cause, end.reason
@@ -420,14 +420,10 @@ def _period_key(entry: LeadershipHistoryEntry) -> tuple[str, int, int]:
     return entry.election, entry.term, entry.began_ms
 
 
-def _to_wall_ms(at: Instant) -> int:
-    return clock.wall_ms() - (clock.now_ns() - at) // MILLISECOND_NS
-
-
 def _duration_ms(entry: LeadershipHistoryEntry, until: Instant) -> int:
     """Return how long a leadership has lasted at `until`, by the boot clock if this process saw it begin."""
     if entry.since is None:
-        return max(0, _to_wall_ms(until) - entry.began_ms)
+        return max(0, clock.to_wall_ms(until) - entry.began_ms)
     return max(0, until - entry.since) // MILLISECOND_NS
 
 

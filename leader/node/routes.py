@@ -7,11 +7,10 @@ from functools import partial
 from leader.base import clock
 from leader.base.durations import MAX_PAUSE_MS
 from leader.base.snapshot import LeadershipHistoryView
-from leader.errors import Refused
 from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
-    deferred,
+    deferred_action,
     error_response,
     json_response,
     no_such_election,
@@ -162,18 +161,12 @@ def _describe_pause(result: NodePauseResult) -> dict[str, object]:
 
 
 def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
-    """Build an HTTP response that runs `action` asynchronously and sends its result as JSON.
-
-    If the action raises `Refused`, the client receives status 409.
-    """
+    """Build an HTTP response that runs `action` asynchronously and sends its result as JSON."""
 
     async def execute() -> HttpResponse:
-        try:
-            return json_response(200, await action())
-        except Refused as error:
-            return error_response(409, str(error))
+        return json_response(200, await action())
 
-    return deferred(execute)
+    return deferred_action(execute)
 
 
 def register_history_routes(routes: FeatureRoutes, history: Callable[[], LeadershipHistory]) -> None:

@@ -118,7 +118,7 @@ class OwedLineRecorder:
             record, scanned = record.keep_only(lambda *_: False), set()
         elif older and self._cluster.leading_term(election):
             # It may have led while all upgraded nodes were off.
-            seen_ms = clock.wall_ms() - (clock.now_ns() - max(older.values())) // MILLISECOND_NS
+            seen_ms = clock.to_wall_ms(max(older.values()))
             record = record.keep_only(lambda _key, entry: entry.since_ms > seen_ms)
         if scanned is not None and election in self._leaderships:
             record = self._with_own_scan(election, record, scanned)

@@ -13,11 +13,11 @@ from leader.base.durations import MAX_PAUSE_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.snapshot import JobView
 from leader.base.steps import Steps, collect
-from leader.errors import Refused
 from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
+    deferred_action,
     error_response,
     json_response,
     json_response_in_steps,
@@ -145,14 +145,10 @@ class JobControlRoutes:
         async def produce() -> HttpResponse:
             try:
                 return await execute()
-            except BadRequestError as error:
-                return error_response(400, str(error))
             except PermissionError as error:
                 return self._permissions.deny(request, str(error))
-            except Refused as error:
-                return error_response(409, str(error))
 
-        return deferred(produce)
+        return deferred_action(produce)
 
 
 async def _execute(

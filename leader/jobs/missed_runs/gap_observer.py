@@ -4,14 +4,13 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 
 from leader.base import clock
-from leader.base.durations import MILLISECOND_NS
 from leader.base.event_bus import AgentEvent
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import last_renewal, sees_majority
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import Instant, LeadershipEndCause
+from leader.election.rules.events import LeadershipEndCause
 from leader.jobs.inventory.local_inventory import LocalCrontabInventory
 from leader.jobs.missed_runs.cron_interruptions import CronInterruptionDetector
 from leader.jobs.missed_runs.gaps import (
@@ -101,7 +100,7 @@ class GapObserver:
             elector = self._driver.electors[election]
             if found is None or not (term := elector.leading_term(clock.now_ns())):
                 continue
-            since_ms = max(found.since_ms, to_wall_ms(elector.role_since))
+            since_ms = max(found.since_ms, clock.to_wall_ms(elector.role_since))
             period = LeaderlessPeriod(since_ms, found.until_ms, self._node, self._node, term, found.cause)
             if since_ms < found.until_ms:
                 yield found.node, election, period
@@ -124,7 +123,7 @@ class GapObserver:
             for released in _released_holders(elector):
                 tracker.on_end(released.term, now_ms)
         elif holder.node != self._node:
-            renewed_ms = to_wall_ms(last_renewal(elector, holder))
+            renewed_ms = clock.to_wall_ms(last_renewal(elector, holder))
             self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
 
     def _observe_cron(self, election: str) -> None:
@@ -159,11 +158,6 @@ class GapObserver:
         if period is not None:
             self._cron_outages[election].on_leader_change(period)
             self.pending.append((election, period))
-
-
-def to_wall_ms(at: Instant) -> int:
-    """Convert an instant of this process to Unix milliseconds."""
-    return clock.wall_ms() - (clock.now_ns() - at) // MILLISECOND_NS
 
 
 def _released_holders(elector: Elector) -> list[LeaseHolder]:

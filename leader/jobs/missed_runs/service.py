@@ -22,7 +22,7 @@ from leader.election.driver import ElectionDriver
 from leader.election.rules.events import LeadershipEndCause
 from leader.jobs.inventory.local_inventory import LocalCrontabInventory
 from leader.jobs.missed_runs.cron_interruptions import CRON_STARTUP_MS
-from leader.jobs.missed_runs.gap_observer import GapObserver, to_wall_ms
+from leader.jobs.missed_runs.gap_observer import GapObserver
 from leader.jobs.missed_runs.gaps import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_uncertain_runs
 from leader.jobs.missed_runs.ignored_crontabs import IgnoredLineTracker
 from leader.jobs.missed_runs.lease_check import (
@@ -311,7 +311,7 @@ class PossiblyMissedRunRecorder:
     def _leadership(self, election: str, term: int) -> LocalLeadership:
         lease_ms, since_ms = (
             self._config.quorum.held_lease_ms,
-            to_wall_ms(self._electors[election].role_since),
+            clock.to_wall_ms(self._electors[election].role_since),
         )
         return LocalLeadership(election, term, lease_ms, since_ms, self._cron_since_ms(election))
 

@@ -9,11 +9,10 @@ from urllib.parse import parse_qsl
 
 from leader.base import clock
 from leader.base.validators import parse_unsigned
-from leader.errors import Refused
 from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
-    deferred,
+    deferred_action,
     error_response,
     json_response,
     json_response_in_steps,
@@ -141,14 +140,10 @@ def _defer(
     async def produce() -> HttpResponse:
         try:
             return await handler(request, job)
-        except BadRequestError as error:
-            return error_response(400, str(error))
-        except Refused as error:
-            return error_response(409, str(error))
         except LogUnavailableError as error:
             return error_response(503, str(error))
 
-    return deferred(produce)
+    return deferred_action(produce)
 
 
 def _parse_key(job: str, body: JsonRequestBody, id_field: str) -> OutputKey:
