@@ -4,17 +4,13 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from leader.alerts.mute_policy import MuteEntries
-from leader.alerts.notification_policy import (
-    Alert,
-)
+from leader.alerts.notification_policy import Alert
 from leader.base.digests import blake2b_digest
 from leader.base.immutable import immutable
 from leader.base.steps import Steps
 from leader.model.cluster_state import DeliveryFailure
 from leader.problems.kinds import ALERTED_KINDS
-from leader.problems.model import (
-    Problem,
-)
+from leader.problems.model import Problem
 from leader.records.model import ReplicatedTable
 
 AlertLookup = Callable[[Problem], Alert | None]

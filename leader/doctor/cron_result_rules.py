@@ -13,11 +13,7 @@ from leader.base.shell_parser import (
     SimpleShellCommand,
     TextEdit,
 )
-from leader.doctor.cron_problem import (
-    INFO,
-    WARNING,
-    CrontabProblem,
-)
+from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
 from leader.jobs.crontab.guarded_lines import (
     LeaderCommandArguments,
     ParsedShellLine,

@@ -5,21 +5,9 @@ from bisect import bisect
 from collections.abc import Iterator
 from itertools import pairwise
 
-from leader.base.shell_parser import (
-    TextEdit,
-)
-from leader.doctor.cron_problem import (
-    CRITICAL,
-    USUAL_PATH,
-    WARNING,
-    CrontabProblem,
-    format_line_numbers,
-)
-from leader.jobs.crontab.guarded_lines import (
-    ParsedShellLine,
-    command_name,
-    simple_commands,
-)
+from leader.base.shell_parser import TextEdit
+from leader.doctor.cron_problem import CRITICAL, USUAL_PATH, WARNING, CrontabProblem, format_line_numbers
+from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, simple_commands
 from leader.jobs.crontab.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
 from leader.jobs.crontab.syntax import ONCE_SHELL, CrontabVariable
 from leader.model.inventory import SHELL_OVERRIDDEN

@@ -5,17 +5,9 @@ from collections.abc import Iterator
 
 from leader.base.durations import format_duration
 from leader.base.shell_parser import TextEdit
-from leader.doctor.cron_problem import (
-    CRITICAL,
-    INFO,
-    WARNING,
-    CrontabProblem,
-    format_line_numbers,
-)
+from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 from leader.jobs.crontab.dialects import NAMED, shortest_period_ms
-from leader.jobs.crontab.guarded_lines import (
-    GUARDS,
-)
+from leader.jobs.crontab.guarded_lines import GUARDS
 from leader.jobs.crontab.inventory_lines import to_schedule
 from leader.jobs.crontab.parser import ParsedCrontab
 from leader.jobs.crontab.time_zones import named_zone

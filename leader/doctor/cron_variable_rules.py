@@ -6,18 +6,9 @@ from difflib import get_close_matches
 
 from leader.base.immutable import immutable
 from leader.base.paths import choose_client_socket
-from leader.base.shell_parser import (
-    ShellToken,
-    TextEdit,
-)
+from leader.base.shell_parser import ShellToken, TextEdit
 from leader.config.keys import API, JOBS, VARIABLES
-from leader.doctor.cron_problem import (
-    CRITICAL,
-    INFO,
-    USUAL_PATH,
-    WARNING,
-    CrontabProblem,
-)
+from leader.doctor.cron_problem import CRITICAL, INFO, USUAL_PATH, WARNING, CrontabProblem
 from leader.jobs.crontab.guarded_lines import (
     ASSIGNMENT,
     WRAPPERS,

@@ -4,10 +4,7 @@ from collections.abc import Iterable
 from typing import assert_never
 
 from leader.base.durations import MILLISECOND_NS
-from leader.base.snapshot import (
-    NO_MAJORITY_SEEN,
-    LeadershipStatus,
-)
+from leader.base.snapshot import NO_MAJORITY_SEEN, LeadershipStatus
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeaseClaimBlockReason, LeaseClaimsBlocked

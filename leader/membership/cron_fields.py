@@ -5,12 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from leader.base.sanitize import printable
-from leader.base.validators import (
-    require_int,
-    require_names,
-    require_string,
-    require_timestamp_ms,
-)
+from leader.base.validators import require_int, require_names, require_string, require_timestamp_ms
 from leader.election.rules.calls import MAX_TERM
 from leader.model.cron_readiness import (
     MAX_REPORTED_JOBS,

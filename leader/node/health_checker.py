@@ -18,12 +18,7 @@ from leader.config.model import HealthCheckConfig
 from leader.config.redaction import redact_command, redact_urls
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.events import LeadershipEndCause
-from leader.node.vitals import (
-    ContainerLoadAverage,
-    check_limits,
-    check_requirements,
-    read_vitals,
-)
+from leader.node.vitals import ContainerLoadAverage, check_limits, check_requirements, read_vitals
 
 DISPLAY_INTERVAL_MS = MINUTE_MS
 """The minimum interval between samples if vitals are only displayed."""

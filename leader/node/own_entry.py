@@ -16,12 +16,7 @@ from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.election.rules.quorum import lower_median
 from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.membership.entry import (
-    NodeRegistryEntry,
-    PublishedLeadershipEndCause,
-    encode,
-    published_features,
-)
+from leader.membership.entry import NodeRegistryEntry, PublishedLeadershipEndCause, encode, published_features
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus

@@ -22,10 +22,7 @@ from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeadershipEndCause, StepDownRequested
 from leader.election.rules.tenure import TenureStage
-from leader.node.watchdog_device import (
-    WatchdogDevice,
-    WatchdogDeviceError,
-)
+from leader.node.watchdog_device import WatchdogDevice, WatchdogDeviceError
 
 INHERITED = "LEADER_INHERITED_WATCHDOG"
 """Contains the descriptor and path of a running device inherited at a reload."""

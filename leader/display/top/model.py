@@ -12,11 +12,7 @@ from operator import itemgetter
 from typing import Any
 
 from leader.base.durations import MILLISECOND_NS
-from leader.base.snapshot import (
-    ClusterStatusView,
-    ElectionView,
-    LeadershipHistoryView,
-)
+from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.display.decode import read_history, read_job, read_verdict
 from leader.display.job_list import JobStatusPresenter, summarize_jobs, with_labels
 from leader.display.top.past import StreamEvent, job_events, past_events

@@ -8,13 +8,7 @@ from functools import lru_cache
 from leader.base.sanitize import printable
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.history import incident_table, leadership_table
-from leader.display.job_list import (
-    RUN_MARKS_LEGEND,
-    JobGroup,
-    JobStatusPresenter,
-    run_mark,
-    summarize_jobs,
-)
+from leader.display.job_list import RUN_MARKS_LEGEND, JobGroup, JobStatusPresenter, run_mark, summarize_jobs
 from leader.display.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
 from leader.display.safeguards import safeguard_table
 from leader.display.services import service_lines

@@ -9,10 +9,7 @@ from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.job_list import short_names
 from leader.display.jobs import cluster_warnings
 from leader.display.local_time import local_time
-from leader.display.verdict import (
-    SEVERITY_COLOURS,
-    verdict_messages,
-)
+from leader.display.verdict import SEVERITY_COLOURS, verdict_messages
 from leader.display.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.display.web.cluster_tiles import cluster_tiles
 from leader.display.web.job_page import job_page

@@ -3,11 +3,7 @@
 from collections.abc import Callable
 
 from leader.base.steps import Steps
-from leader.http_server.http import (
-    HttpResponse,
-    json_response_in_steps,
-    sliced,
-)
+from leader.http_server.http import HttpResponse, json_response_in_steps, sliced
 from leader.http_server.router import FeatureRoutes
 from leader.model.job_status import CatchUpReport, MissedRunStatus
 

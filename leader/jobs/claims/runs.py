@@ -14,9 +14,7 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import Instant
-from leader.model.runs import (
-    RunRecord,
-)
+from leader.model.runs import RunRecord
 
 FOREVER: Instant = 2**63
 

@@ -36,12 +36,7 @@ from leader.jobs.cron_failover.waiting_calls import CallAnnouncement
 from leader.jobs.inventory.local_inventory import LocalCrontabInventory
 from leader.membership.entry import IS_LEADER_COVERAGE
 from leader.membership.registry import NodeRegistry
-from leader.model.cron_readiness import (
-    CronHandoverBlock,
-    CronReadiness,
-    NodeCronReadinessFault,
-    cron_faults,
-)
+from leader.model.cron_readiness import CronHandoverBlock, CronReadiness, NodeCronReadinessFault, cron_faults
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import ClusterView

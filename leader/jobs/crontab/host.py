@@ -18,10 +18,7 @@ from leader.jobs.crontab.dialects import CronDialect
 from leader.jobs.crontab.late_users import last_absence_ms, loaded_by_ms
 from leader.jobs.crontab.ownership import CRON_SPOOLS
 from leader.jobs.crontab.parser import CronHostEnvironment
-from leader.jobs.crontab.resolve import (
-    resolve_call,
-    resolve_line,
-)
+from leader.jobs.crontab.resolve import resolve_call, resolve_line
 
 
 def local_host() -> CronHostEnvironment:

@@ -29,12 +29,7 @@ from leader.jobs.crontab.guarded_lines import (
     parse_script,
 )
 from leader.jobs.crontab.ownership import SYSTEM, CrontabOwner, crontab_owner
-from leader.jobs.crontab.syntax import (
-    ONCE_SHELL,
-    CronEntry,
-    CrontabContents,
-    parse_crontab,
-)
+from leader.jobs.crontab.syntax import ONCE_SHELL, CronEntry, CrontabContents, parse_crontab
 
 USER = re.compile(r"[a-z_][a-z0-9_.-]*+", re.IGNORECASE)
 ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")

@@ -5,12 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from leader.base import clock
 from leader.base.snapshot import ElectionView
 from leader.base.steps import Steps, collect
-from leader.http_server.http import (
-    HttpResponse,
-    json_response,
-    json_response_in_steps,
-    sliced,
-)
+from leader.http_server.http import HttpResponse, json_response, json_response_in_steps, sliced
 from leader.http_server.router import FeatureRoutes
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot

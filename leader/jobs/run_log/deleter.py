@@ -22,12 +22,7 @@ from leader.jobs.run_log.database import LogBusyError, LogUnavailableError
 from leader.jobs.run_log.output_log import OutputLog
 from leader.jobs.run_log.peers import MAX_ERROR_CHARS, Content, PeerChannel
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.output_deletions import (
-    OutputDeletionResult,
-    OutputDeletions,
-    RemainingOutput,
-    deletion_key,
-)
+from leader.model.output_deletions import OutputDeletionResult, OutputDeletions, RemainingOutput, deletion_key
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 
