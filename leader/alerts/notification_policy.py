@@ -28,7 +28,7 @@ def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
     """Return whether at least `minutes` have passed since `since_ms`.
 
     A `since_ms` that lies a minute or more in the future also counts as elapsed, so that a wrong clock cannot
-    hold back notifications.
+    delay notifications.
     """
     return not -MINUTE_MS < now_ms - since_ms < minutes * MINUTE_MS
 
@@ -165,7 +165,7 @@ class Notification(NamedTuple):
     reports_problem: bool
     is_final: bool
     was_muted: bool = False
-    """Whether the alert ended while a mute held it, so that a message only counts it."""
+    """Whether the alert ended while a mute suppressed it, so that a message only counts it."""
     outage: Outage | None = None
     """The outage that caused the problem, if any."""
     ending: str = ""
@@ -175,7 +175,7 @@ class Notification(NamedTuple):
 def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:
     """Return the notifications to send to `receiver` now, as one message.
 
-    A new alert is held back for a minute, so that related alerts can be batched with it.
+    A new alert is delayed for a minute, so that related alerts can be batched with it.
     """
     pending = [entry for alert in alerts if (entry := _pending_notification(alert, receiver, now_ms))]
     if any(e.alert.episode > 1 or has_elapsed(BATCH_MINUTES, e.alert.raised_ms, now_ms) for e in pending):

@@ -136,7 +136,7 @@ class JobCoordinator:
     def _is_recorded_locally(self, run: RunRecord) -> bool:
         """Return whether a job run reported by Redis is this agent's own, and so need not be recorded again.
 
-        A run that the agent is still trying to reserve also counts. It is recorded when that attempt ends.
+        A run that the agent is still trying to claim also counts. It is recorded when that attempt ends.
         """
         known, claim = self.runs.cache.find(run), self._active_claims.get((run.job, run.election))
         if claim is not None and claim.request.nonce == run.nonce:
@@ -210,9 +210,9 @@ class JobCoordinator:
         return tick.decision is not None or (self._stopping and not tick.is_in_flight)
 
     def _advance(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> Unregister | None:
-        """Send the next Redis requests needed to reserve a scheduled job run; `tick` tracks that attempt.
+        """Send the next Redis requests needed to claim a scheduled job run; `tick` tracks that attempt.
 
-        Leadership hand-overs are blocked while the reservation is in progress. Return a callback that removes
+        Leadership hand-overs are blocked while the claim is in progress. Return a callback that removes
         the block, or None if there is no block. `unregister` must be the previous call's return value.
         """
         state, now = self._cluster_state(tick), clock.now_ns()
@@ -328,9 +328,9 @@ class JobCoordinator:
         )
 
     def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
-        """Record in Redis and in the job history that a run was missed or its reservation failed.
+        """Record in Redis and in the job history that a run was missed or its claim failed.
 
-        Nothing is recorded if this node reserved nothing and the run was taken or skipped.
+        Nothing is recorded if this node claimed nothing and the run was taken or skipped.
         """
         report = tick.report(clock.now_ns())
         if report is None:
@@ -377,7 +377,7 @@ class JobCoordinator:
     def starting(self, election: str) -> set[str]:
         """Return the names of the election's jobs that are about to start on this node.
 
-        This covers runs that are still being reserved in Redis. It also covers reserved runs whose
+        This covers runs that are still being claimed in Redis. It also covers claimed runs whose
         `leader once` process has not yet connected to the agent to report that the job is running.
         """
         requests = [tick.request for tick in self._claims if _may_start(tick)]

@@ -49,7 +49,7 @@ class ConfirmHolder:
 
 @immutable
 class ClaimScheduledRun:
-    """The Redis operation with which the leader reserves a scheduled run, so that it starts only once.
+    """The Redis operation with which the leader claims a scheduled run, so that it starts only once.
 
     A server refuses if it stores another started run of the job, unless that run's ID is in `cleared`. The
     leader lists there the runs that it knows are not duplicates of `run`.

@@ -118,7 +118,7 @@ class JobClaimRequest:
 
 @immutable
 class PerServerRunOperation:
-    """A request to one Redis server to read a job's runs, reserve a run or store a run's outcome."""
+    """A request to one Redis server to read a job's runs, claim a run or store a run's outcome."""
 
     instance: str
     operation: TickOperation
@@ -144,7 +144,7 @@ class JobClaimClusterState:
 class ScheduledRunClaimer:
     """The state machine that decides whether one `leader once` process may start its job.
 
-    On the leader, it reserves the scheduled run on a majority of Redis servers. The agent calls `step` after
+    On the leader, it claims the scheduled run on a majority of Redis servers. The agent calls `step` after
     each event and at `wake_at`, and sends the returned requests. It adds each reply to the shared `RunCache`
     and then calls `on_reply`, or calls `on_timeout` if there is none.
     """
@@ -197,7 +197,7 @@ class ScheduledRunClaimer:
 
     @property
     def is_in_flight(self) -> bool:
-        """Whether this node has asked Redis to reserve the run and the outcome is still open.
+        """Whether this node has asked Redis to claim the run and the outcome is still open.
 
         A leadership hand-over waits until the outcome is known.
         """
@@ -362,7 +362,7 @@ class ScheduledRunClaimer:
     def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the Redis operation that records why the job was not started, or None if none is needed.
 
-        The recorded state is MISSED if no node reserved the run. It is INTERRUPTED if this node reserved the
+        The recorded state is MISSED if no node claimed the run. It is INTERRUPTED if this node claimed the
         run on too few servers. If another process then ran the job instead, the state is TAKEN.
 
         The claim is never withdrawn instead. A delayed withdrawal could remove this call's later claim, which
@@ -438,7 +438,7 @@ class ScheduledRunClaimer:
             self._schedule_first_attempt(instance, now)
 
     def _restart_claim(self, holder: LeaseHolder | None, now: Instant) -> None:
-        """Begin reserving the scheduled run again after a leadership change, discarding earlier votes."""
+        """Begin claiming the scheduled run again after a leadership change, discarding earlier votes."""
         self._holder = holder
         self._tally = JobClaimVoteTally(self.request.nonce, self._quorum)
         self._is_claiming = False
@@ -534,7 +534,7 @@ class ScheduledRunClaimer:
         """Build the next request to the Redis server `instance` for claiming a scheduled job run.
 
         Followers only read the job's stored runs. The leader reads them together with its lease, and then
-        asks to reserve the run. Requests to the same server are spaced out, so that an immediate failure does
+        asks to claim the run. Requests to the same server are spaced out, so that an immediate failure does
         not cause a busy loop.
         """
         operation: TickOperation

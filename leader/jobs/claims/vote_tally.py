@@ -46,13 +46,13 @@ class JobClaimVoteTally:
 
     def _is_stored(self, result: RunOperationResult) -> bool:
         """Return whether a Redis reply shows that the server already stores this request's run as running."""
-        # Only a running run is a reservation. The same ID may also be stored as missed or interrupted.
+        # Only a running run is a granted claim. The same ID may also be stored as missed or interrupted.
         return result.verdict is not RunOperationVerdict.STARTED and any(
             run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
         )
 
     def needs_grant(self, instance: str) -> bool:
-        """Return whether the Redis server `instance` has yet to reserve the job run for this request."""
+        """Return whether the Redis server `instance` has yet to grant this claim."""
         return instance not in self._granted and instance not in self._already_stored
 
     @property
@@ -63,13 +63,13 @@ class JobClaimVoteTally:
 
     @property
     def is_written(self) -> bool:
-        """Whether at least one Redis server is known to have reserved the scheduled run for this request."""
+        """Whether at least one Redis server is known to have granted this claim."""
         return bool(self._granted or self._already_stored)
 
     def is_won(self, *, leads: bool) -> bool:
-        """Return whether a majority of Redis servers has reserved the scheduled run for this request.
+        """Return whether a majority of Redis servers has granted this claim.
 
-        This node must also still be the leader (`leads`), unless a majority already had the reservation.
+        This node must also still be the leader (`leads`), unless a majority already had the claim.
         In that case an earlier attempt succeeded, and only its response was lost.
         """
         stored = self._already_stored
