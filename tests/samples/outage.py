@@ -18,7 +18,10 @@ from tests.support.polling import until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
 AGENT = f"""
-from leader.jobs.catch_up import service
+try:
+    from leader.jobs.catch_up import service
+except ImportError:  # up to 0.8
+    from leader.catch_up import service
 service.LEAVE_TIMEOUT_NS //= 60
 {WITHOUT_LONG_ALERT_DELAYS}"""
 """The released agent with shorter delays, which change no format."""
