@@ -153,6 +153,10 @@ class ClaimedJobRun:
         self._environment |= client.job_environment()
         if self._options.is_forced:  # it waits for nothing, but other runs wait for its lock
             return None
+        if self._keeps_output:
+            # The wait may take hours, and an upgrade may move or replace the relay's code meanwhile.
+            with suppress(OSError, ImportError):
+                import leader.guards.output_relay  # noqa: F401, PLC0415 - optional
         self._report.begin_wait()
         with SignalPipe({*FORWARDED} - self._ignored_signals) as signals:
             while True:

@@ -7,8 +7,9 @@ A job's output does not always end with its command. After `exec > >(add-timesta
 last lines a moment later. Waiting for end of file would catch them, but a daemon that the job leaves behind
 never closes the pipe. So the relay waits for end of file with a timeout.
 
-A guard that was waiting during an upgrade loads this module beside its own older ones. So import only names
-that the two previous releases have.
+A guard learns only with its claim whether it needs the relay. If an upgrade happens while it waits for a
+leader, it loads this module and `output_log.py` beside its own older ones. So these must keep their paths,
+and outside this package they may import only names that the two previous releases have.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
@@ -237,7 +238,7 @@ def _relay(
     """Forward a job's output streams until they are all closed.
 
     The process that runs the job writes to the `request` pipe when the job ends. The reply on the
-    `response` pipe holds the number of any write error, followed by the last bytes of the output
+    `response` pipe has the number of any write error, followed by the last bytes of the output
     that went to the descriptors `tail_streams`.
     """
     ends = {end for stream in streams for end in (stream.source, stream.destination)}

@@ -1,4 +1,7 @@
-"""A guard of 0.8 or older that was waiting during the upgrade imports these names from here."""
+"""The path of `guards/output_relay.py` up to 0.8. Delete it in 0.11.
+
+A guard that is waiting during the upgrade imports it afterwards, and would otherwise store no output.
+"""
 
 from leader.guards.output_relay import JobOutputRelay, message_streams
 

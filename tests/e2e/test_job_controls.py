@@ -1,10 +1,13 @@
 """Real guards with locks, parents and reruns: signals, nested runs, races and reloads."""
 
 import shlex
+import shutil
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from uuid import uuid4
 
 import psutil
@@ -18,6 +21,7 @@ from tests.support.example_jobs import install_crontab
 from tests.support.gated_jobs import GatedJob, final_state
 from tests.support.inventories import inventory_of
 from tests.support.job_api import status_of
+from tests.support.node import PROJECT
 from tests.support.polling import WAIT_TIMEOUT_S, always, until
 
 pytestmark = [pytest.mark.xdist_group("job-controls"), pytest.mark.needs("root", "flock")]
@@ -127,6 +131,26 @@ def test_signal_during_a_wait_interrupts_the_run_and_frees_its_place(node, job, 
     assert not second.has_started
     assert (holder.finish(), second.finish(), second.output) == (0, 0, "")
     assert (first.has_started, second.has_started) == (False, True)
+
+
+def test_guard_stores_output_although_its_code_was_removed_during_a_wait(tmp_path: Path) -> None:
+    """An upgrade may move any module, so the guard loads the relay before it waits for a lock."""
+    shutil.copytree(PROJECT / "leader", tmp_path / "leader")
+    with unstarted_cluster("a") as cluster:
+        node = cluster.nodes["a"]
+        node.configure(replace(node.settings, more="[jobs]\nkeep_output = true"))
+        node.start()
+        until(node.leads, "the node leads")
+        holder = GatedJob(node, "holder", "--lock=database")
+        holder.wait_until_started()
+        program = node.program
+        node.program = "env", f"--chdir={tmp_path}", sys.executable, "-m", "leader"
+        queued = GatedJob(node, "queued", "--lock=database", prelude="echo stored >&2; exit 3")
+        node.program = program
+        queued.wait_until_waiting()
+        shutil.rmtree(tmp_path / "leader")
+        assert (holder.finish(), queued.wait()) == (0, 3)
+        until(lambda: "stored" in node.run("job", "logs", "queued").output, "the output is stored")
 
 
 def test_ctrl_c_during_a_manual_runs_wait_is_no_failure(node: Node, job: str, holder: GatedJob) -> None:
