@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from leader.admin.setup.files import staged_config
 from leader.admin.setup.tokens import decode_token
 from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.notifications import AlertCommandRunner
@@ -99,6 +98,7 @@ from tests.samples.stored import (
     read_json,
     without_new_keys,
 )
+from tests.support.staged_setup import staged_config
 
 FIRST_SCHEMAS = (
     HISTORY_SCHEMA,

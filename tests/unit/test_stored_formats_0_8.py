@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.setup.files import staged_config
 from leader.admin.setup.installation import system_files
 from leader.admin.setup.installation.system_files import is_unchanged, read_record, render_record
 from leader.admin.setup.tokens import decode_token
@@ -23,6 +22,7 @@ from leader.membership.entry import FEATURES, MIN_PEER_FEATURE
 from leader.problems.kinds import ProblemKind, ProblemVariant
 from tests.e2e.released import PREVIOUS_RELEASE, RELEASES_WITH_HOLDS
 from tests.samples.stored import CHAIN, GVISOR, INSTALLATION, JOB_CONTROLS, PASSWORD, SAMPLES, read_json
+from tests.support.staged_setup import staged_config
 from tests.unit.test_stored_formats import assert_same_json, only_run, read_node_entry, read_table
 from tests.unit.test_stored_formats_0_7 import ticket_of
 

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 LOADED_MODULES_SCRIPT = """
 import json, sys
 from leader.agent.service import AgentProcessRunner
@@ -18,8 +20,9 @@ instances = ["redis://127.0.0.1:1"]
 """
 
 
-def test_agent_does_not_import_cli_libraries(tmp_path: Path) -> None:
+def test_agent_does_not_import_cli_libraries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The CLI and its option validation would lengthen each reload, which must fit into a lease."""
+    monkeypatch.setenv("LEADER_RUNTIME_DIR", str(tmp_path))  # an ordinary user may have no default
     configuration = tmp_path / "leader.toml"
     configuration.write_text(MINIMAL_CONFIG)
     done = subprocess.run(

@@ -534,7 +534,8 @@ def test_unreadable_password_file_error_names_user(tmp_path: Path) -> None:
         message = problems(password_file=str(file))
     finally:
         os.seteuid(user)
-    assert f"must be a file that user {reader} can read (Permission denied)" in message
+    advice = "; if that is not the agent's user, run this with sudo" if user else ""
+    assert f"must be a file that user {reader} can read{advice} (Permission denied)" in message
 
 
 def test_unreadable_file_error_shows_uid_of_unnamed_user(monkeypatch: pytest.MonkeyPatch) -> None:

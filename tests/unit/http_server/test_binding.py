@@ -14,6 +14,8 @@ from leader.http_server.binding import bind_socket, remove_placeholder_directory
 
 @pytest.fixture(params=[0o000, 0o022, 0o077, 0o777])
 def _umask(request: pytest.FixtureRequest) -> Iterator[None]:
+    # Under a umask of 777, pytest would create a directory that only root can use or remove.
+    request.getfixturevalue("tmp_path")
     before = os.umask(request.param)
     yield
     os.umask(before)

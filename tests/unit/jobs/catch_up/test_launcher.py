@@ -208,8 +208,9 @@ def test_stamp_covers_earlier_runs_but_not_the_next_one() -> None:
 def test_run_does_not_start_without_a_stamp(machine: Machine) -> None:
     """A file is in the way of the stamps' directory."""
     machine.write(LINE)
-    for top in {"var/lib", pwd.getpwnam(USER).pw_dir.split("/")[1] or ".local"} - {"var"}:
-        (machine.root / top).touch()
+    obstacle = stamps._directory(os.geteuid()).parent
+    obstacle.parent.mkdir(parents=True, exist_ok=True)
+    obstacle.touch()
     starts, notes = machine.launch(RUN)
     assert starts == []
     assert "no run is started late" in notes

@@ -67,7 +67,7 @@ def test_file_with_a_wrong_mode_is_ignored(tree, cron):  # noqa: F811
     assert (jobs(inventory.ignored_lines), inventory.is_complete) == (["report"], True)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="changes a file's owner")
+@pytest.mark.needs("root")
 def test_spooled_crontab_of_another_owner_is_ignored_and_explained(tree):  # noqa: F811
     """The alert recommends the doctor, which must then know the cause."""
     path = tree.write(LINE.replace("root ", ""), f"{SPOOL}/root")

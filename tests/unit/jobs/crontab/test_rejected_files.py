@@ -91,4 +91,5 @@ def test_scanner_keeps_crontab_with_late_user(tmp_path: Path) -> None:
     CrontabTree(tmp_path).write(f"@daily root {COMMAND}@daily www-data job\n")
     inventory = scan(tmp_path, is_late_user=lambda user, _: user == "www-data")
     assert inventory.lines
-    assert not inventory.findings
+    # If an ordinary user runs this test, there is a finding about the file's owner.
+    assert "crontab-user-unknown" not in [issue.code for issue in inventory.findings]
