@@ -4,7 +4,7 @@ from collections.abc import Generator, Sequence
 
 import pytest
 
-from tests.support.requirements import IN_CI, describe_remedies
+from tests.support.requirements import IN_CI, IS_NON_ROOT_STAGE, SKIP_PREFIX, describe_remedies
 
 FIGURES_PROPERTY = "figures"
 """The report property that holds a test's statistics."""
@@ -94,9 +94,12 @@ class SkipReport:
         self._reasons: dict[str, str] = {}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Record a skipped test, ignoring expected failures."""
-        if report.skipped and not hasattr(report, "wasxfail"):
-            self._reasons[report.nodeid] = _skip_reason(report)
+        """Record a skipped test, ignoring expected failures and expected skips."""
+        if not report.skipped or hasattr(report, "wasxfail"):
+            return
+        reason = _skip_reason(report)
+        if not (IS_NON_ROOT_STAGE and reason == f"{SKIP_PREFIX}root"):
+            self._reasons[report.nodeid] = reason
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         """Record a skipped file."""

@@ -14,6 +14,8 @@ from typing import NoReturn
 import pytest
 
 IN_CI = bool(os.environ.get("CI"))
+IS_NON_ROOT_STAGE = bool(os.environ.get("LEADER_TEST_NON_ROOT"))
+"""Whether CI runs the tests as an ordinary user on purpose, so that those which need root may be skipped."""
 
 POSTGRES = ":".join(sorted(map(str, Path("/usr/lib/postgresql").glob("*/bin")), reverse=True))
 SYSTEM_PROGRAMS = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin:{POSTGRES}"

@@ -28,6 +28,10 @@ def test_skipped(): pass
 @pytest.mark.xfail(strict=True)
 def test_expected_to_fail(): assert False
 """
+NEEDS_ROOT = """
+from tests.support.requirements import skip_for
+def test_needs_root(): skip_for("root")
+"""
 SIGNALS = """
 import os, signal, subprocess
 import pytest
@@ -54,7 +58,10 @@ PytestRun = subprocess.CompletedProcess[str]
 
 def run_pytest(sources: dict[str, str], *options: str, ci: bool, prefix: tuple[str, ...] = ()) -> PytestRun:
     """Run pytest on test files, given by name, with the project's conftest and after a command prefix."""
-    environ = {name: value for name, value in os.environ.items() if name != "CI" and "PYTEST" not in name}
+    ci_variables = ("CI", "LEADER_TEST_NON_ROOT")
+    environ = {
+        name: value for name, value in os.environ.items() if name not in ci_variables and "PYTEST" not in name
+    }
     with TemporaryDirectory() as directory:
         folder = Path(directory)
         shutil.copy(CONFTEST, folder)
@@ -87,8 +94,8 @@ def passing_run(options: tuple[str, ...]) -> PytestRun:
 
 @cache
 def skipping_run(options: tuple[str, ...]) -> PytestRun:
-    """Run with `--figures` in CI, and skip one test and one file."""
-    sources = {"test_one.py": ONE_WITH_FIGURES + SKIPS, "test_two.py": SKIPS_ALL}
+    """Run with `--figures` in CI, and skip two tests and one file."""
+    sources = {"test_one.py": ONE_WITH_FIGURES + SKIPS + NEEDS_ROOT, "test_two.py": SKIPS_ALL}
     return run_pytest(sources, *options, "--figures", ci=True)
 
 
@@ -98,8 +105,17 @@ def test_skipped_tests_are_listed_and_fail_the_run_in_ci(options: tuple[str, ...
     run = skipping_run(options)
     assert run.returncode == 1
     assert "test_one.py::test_skipped: missing: no-such-program-anywhere" in run.stdout
+    assert "test_one.py::test_needs_root: missing: root" in run.stdout
     assert "test_two.py: could not import" in run.stdout
-    assert "1 passed, 2 skipped, 1 xfailed" in run.stdout.splitlines()[-1]
+    assert "1 passed, 3 skipped, 1 xfailed" in run.stdout.splitlines()[-1]
+
+
+def test_non_root_stage_excuses_only_skips_for_lack_of_root() -> None:
+    """A missing program still fails the run."""
+    run = run_pytest({"test_one.py": SKIPS + NEEDS_ROOT}, ci=True, prefix=("env", "LEADER_TEST_NON_ROOT=1"))
+    assert run.returncode == 1
+    assert "test_skipped" in run.stdout
+    assert "test_needs_root" not in run.stdout
 
 
 def test_skipped_tests_get_one_line_of_advice_outside_ci() -> None:
