@@ -57,6 +57,7 @@ EVERYDAY = [
     "virtual/test_unsupported_nodes.py::test_active_runs_*",
     "virtual/test_waiting_runs.py::test_child_waits_through_retries_*",
     "virtual/test_waiting_runs.py::test_lock_goes_to_the_earliest_call_*",
+    "virtual/test_parent_schedules.py::test_child_waits_for_a_parent_that_was_just_moved_*",
     "virtual/test_handover.py::test_stop_waits_for_the_due_line",
     "virtual/test_leadership_history.py::test_history_distinguishes_*",
     "virtual/test_leadership_history.py::test_follower_outage_*",

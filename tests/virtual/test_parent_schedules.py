@@ -3,6 +3,8 @@
 import pytest
 
 from tests.virtual.agent_views import ONE_NODE
+from tests.virtual.harness import shell
+from tests.virtual.harness.process import sleep
 from tests.virtual.job_helpers import guarded_crontab, programs, stop_causes, stop_services_until
 
 
@@ -78,13 +80,20 @@ def test_run_at_the_old_time_counts_for_a_parent_that_was_moved_later(cluster, e
     assert outcome == (([], ["dependency"]) if exit_code else (["01:59"], []))
 
 
-def test_child_waits_for_a_parent_that_was_just_moved_to_its_own_minute(cluster):
-    """Cron calls the child first."""
+def test_child_waits_for_a_parent_that_was_just_moved_to_its_own_minute(cluster, monkeypatch):
+    """The parent's call comes 5 s after the child's. Its success of 01:56 must not count meanwhile."""
+
+    def run_with_slow_dump_call(argv, run=shell.run):
+        if argv[0].endswith("leader-once") and "LEADER_JOB=dump" in argv[-1]:
+            sleep(5)
+        return run(argv)
+
+    monkeypatch.setattr(shell, "run", run_with_slow_dump_call)
     _, upload = programs(cluster, dump=10, upload=1)
     cluster.start(chain(56), ONE_NODE)
     cluster.wait_until("01:58:45")
-    cluster.write_crontab(guarded_crontab(upload=(59, "LEADER_NEEDS=dump"), dump=(59, "")))
-    cluster.wait_until("01:59:10")
+    cluster.write_crontab(chain(59))
+    cluster.wait_until("01:59:15")
     assert not upload.starts
     cluster.wait_for(lambda: upload.starts, within_s=5)
 

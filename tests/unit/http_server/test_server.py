@@ -63,13 +63,15 @@ async def test_head_response_has_get_headers_and_no_body(path: Path) -> None:
 @pytest.mark.parametrize("headers", ["", CLOSE, "X-Not: plain\r\n"])
 async def test_leader_request_waits_until_restarted_agent_has_resumed(path: Path, headers: str) -> None:
     """The agent may still lead, so it answers neither yes nor no. Other routes respond meanwhile."""
-    async with serving(path, FakeSource(resumed=asyncio.Event())) as source:
-        follows = b"" if headers == CLOSE else request("/leader", headers=CLOSE)
-        asked = asyncio.ensure_future(send_raw(path, request("/leader", headers=headers) + follows))
+    source = FakeSource(leads=False, resumed=asyncio.Event())
+    follows = b"" if headers == CLOSE else request("/leader", headers=CLOSE)
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source), connected(path) as (reader, writer):
+        writer.write(request("/leader", headers=headers) + follows)
+        # The server reads the earlier request first. If it did not wait, it would now respond with 503.
         assert (await get(path, "/livez")).startswith(b"HTTP/1.1 200 OK")
-        assert not asked.done()
+        source.leads = True
         source.resumed.set()
-        assert (await asked).count(b"HTTP/1.1 200 OK") == 1 + bool(follows)
+        assert (await reader.read()).count(b"HTTP/1.1 200 OK") == 1 + bool(follows)
 
 
 async def test_request_sent_byte_by_byte_is_served(path: Path) -> None:
