@@ -1,4 +1,4 @@
-"""Connecting to the agent's socket with a deadline, and describing connection errors."""
+"""Connecting to the agent's socket with a deadline, connection errors, and the age of a response."""
 
 import os
 import socket
@@ -7,9 +7,17 @@ from pathlib import Path
 
 import pytest
 
+from leader import fastpath
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
-from leader.fastpath import connect, describe_socket_error, remaining_timeout_s
+from leader.fastpath import (
+    EXIT_LEADER,
+    EXIT_UNKNOWN,
+    connect,
+    describe_socket_error,
+    is_leader,
+    remaining_timeout_s,
+)
 
 
 def socket_with_full_backlog(path: Path) -> tuple[socket.socket, list[socket.socket]]:
@@ -119,3 +127,23 @@ def test_other_socket_errors_have_readable_messages() -> None:
     assert "in time" in describe_socket_error("/s", TimeoutError())
     assert "without an answer" in describe_socket_error("/s", ConnectionResetError())
     assert os.strerror(24) in describe_socket_error("/s", OSError(24, os.strerror(24)))
+
+
+@pytest.mark.parametrize(("stall_s", "exit_code"), [(8, EXIT_LEADER), (10, EXIT_UNKNOWN)])
+def test_is_leader_succeeds_only_if_the_lease_outlasts_a_stall(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stall_s: int, exit_code: int
+) -> None:
+    """The agent reports 9 s of lease, and the command stalls before it reads that response."""
+    time_ns = now_ns()
+
+    def receive_after_stall(*_: object) -> bytes:
+        nonlocal time_ns
+        time_ns += stall_s * SECOND_NS
+        return b"HTTP/1.1 200 OK\r\nLeader-Remaining-Ms: 9000\r\n\r\n"
+
+    monkeypatch.setattr(fastpath, "now_ns", lambda: time_ns)
+    monkeypatch.setattr(fastpath, "receive_headers", receive_after_stall)
+    with socket.socket(socket.AF_UNIX) as listening:
+        listening.bind(str(tmp_path / "s"))
+        listening.listen()
+        assert is_leader(["--socket", str(tmp_path / "s")]) == exit_code

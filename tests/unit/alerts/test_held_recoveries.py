@@ -1,13 +1,21 @@
-"""When a job's recovery waits for the jobs that failed with it, and when one message is enough."""
+"""When a recovery or a late start waits for news of other jobs, and when one message is enough."""
+
+from types import SimpleNamespace
 
 import pytest
 
+from leader.alerts.held_recoveries import LateStartBatch
+from leader.alerts.notification_policy import Alert, Notification
+from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.base.steps import run_at_once
+from leader.problems.kinds import ProblemKind
+from leader.problems.model import Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry, update_engine
 from tests.unit.alerts.test_engine import NIGHT, SYNC, sent
 from tests.unit.alerts.test_mute_policy import mute
 
 MAIL = CronEntry("mail", 5)
+NOW_MS = 20_000 * DAY_MS
 
 
 def after_outage(other=MAIL, minutes=10):
@@ -101,3 +109,35 @@ def test_failure_during_the_delivery_of_a_healed_one_is_reported():
     run_at_once(engine.record_delivery("pager", [healed], cluster.now_ms))
     cluster.is_receiver_up = True
     assert sent(cluster, 1) == ["failed"]
+
+
+def notification(kind, job, minutes_ago):
+    """Return the first notification about a job's problem."""
+    at_ms = NOW_MS - minutes_ago * MINUTE_MS
+    alert = Alert(Problem(kind, f"{job}: {kind}", job=job, at_ms=at_ms), at_ms)
+    return Notification(alert, reports_problem=True, is_final=kind == ProblemKind.LATE_START)
+
+
+def sent_while_alarm_is_expected(*message):
+    """Return the notifications of a message that leave at once, although an alarm may follow soon."""
+
+    def expects_alarm():
+        yield
+        return True
+
+    batch = LateStartBatch(SimpleNamespace(now_ms=NOW_MS, jobs={}), "pager", (), expects_late_start=True)
+    return run_at_once(batch.filter_message(list(message), expects_alarm))
+
+
+@pytest.mark.parametrize(("minutes_ago", "is_sent"), [(14, False), (16, True)])
+def test_late_start_waits_at_most_fifteen_minutes_for_an_expected_alarm(minutes_ago, is_sent):
+    """The alarm never comes."""
+    late_start = notification(ProblemKind.LATE_START, "pay", minutes_ago)
+    assert sent_while_alarm_is_expected(late_start) == ([late_start] if is_sent else [])
+
+
+def test_waiting_late_start_is_sent_together_with_an_alarm():
+    """Otherwise it would need a message of its own later."""
+    late_start = notification(ProblemKind.LATE_START, "pay", minutes_ago=1)
+    alarm = notification(ProblemKind.FAILED, "dump", minutes_ago=0)
+    assert sent_while_alarm_is_expected(late_start, alarm) == [late_start, alarm]

@@ -161,6 +161,16 @@ def test_note_is_dim_and_whole_below_a_bold_fault() -> None:
     assert {cell.style for line in lines[-2:] for cell in line} == {"dim"}
 
 
+def test_last_free_row_of_the_header_shows_the_line_with_a_fault() -> None:
+    """A note and a problem leave room for either the nodes, which are healthy, or the Redis servers."""
+    servers = (replace(HEALTHY.instances[0], votes=False), *HEALTHY.instances[1:3])
+    data = overview_data(replace(ALL_HEALTHY, instances=servers, elections=(DEFAULT,)))
+    data = replace(data, verdict=replace(data.verdict, reminders="alerts are muted"))
+    lines = ["".join(cell.text for cell in line) for line in render_header(data, Layout(150, 24))]
+    assert not any(line.startswith("nodes ") for line in lines)
+    assert any(line.startswith("Redis ") and "no vote" in line for line in lines)
+
+
 def test_header_lists_faulty_elections_nodes_and_servers_first() -> None:
     """The input has those rows last."""
     vacant = replace(DEFAULT, election="z", leader="", takeover_in_ms=5800)

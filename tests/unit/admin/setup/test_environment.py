@@ -1,14 +1,19 @@
 """Which files count as changeable by another user, or as unusable by the service."""
 
 import subprocess
+import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
 
-from leader.admin.setup.installation.environment import PermissionChecker, UnsuitableEnvironmentError
+from leader.admin.setup.installation.environment import (
+    PermissionChecker,
+    UnsuitableEnvironmentError,
+    _code_locations,
+)
 
-pytestmark = pytest.mark.needs("root")
+needs_root = pytest.mark.needs("root")
 TREE = "chmod 755 .; mkdir -p top/env/lib safe; mkdir -m 1777 open; touch top/env/lib/a.py safe/b.py"
 
 
@@ -21,6 +26,7 @@ def check_after(change: str) -> list[str]:
         return sorted({path.name for path in checker.unreadable})
 
 
+@needs_root
 @pytest.mark.parametrize(
     ("change", "name"),
     [
@@ -41,6 +47,7 @@ def test_path_that_another_user_can_replace_is_refused(change, name):
         check_after(change)
 
 
+@needs_root
 @pytest.mark.parametrize(
     "change",
     [
@@ -55,6 +62,7 @@ def test_lock_files_harmless_links_and_private_bytecode_are_accepted(change):
     assert check_after(change) == []
 
 
+@needs_root
 @pytest.mark.parametrize(
     ("mode", "path"),
     [(750, "top"), (711, "top/env/lib"), (640, "top/env/lib/a.py"), (744, "top/env/lib/a.py")],
@@ -62,3 +70,9 @@ def test_lock_files_harmless_links_and_private_bytecode_are_accepted(change):
 def test_file_that_others_cannot_enter_list_read_or_run_is_reported(mode, path):
     """The services' users have no group in common."""
     assert check_after(f"chmod {mode} {path}") == [Path(path).name]
+
+
+def test_checked_files_include_the_shared_libraries_of_the_interpreter():
+    """They are on no import path, but root runs their code too. The C library is the example."""
+    names = [path.name for path in _code_locations(Path(sys.prefix))]
+    assert any(name.startswith(("libc.so", "libc-", "ld-musl")) for name in names)

@@ -161,3 +161,16 @@ async def test_waiting_run_is_rechecked_only_until_it_ends(monkeypatch, has_ende
         node.history.record(replace(run, state=RunState.STOPPED))
     await asyncio.sleep(0.001)  # timers fire in order, so the recheck comes first
     assert ({"event": "turn"} in events) != has_ended
+
+
+@pytest.mark.parametrize(("has_restarted", "held_until_ms"), [(False, 600_000), (True, 0)])
+async def test_reopening_a_ticket_ends_only_the_hold_of_an_earlier_agent(has_restarted, held_until_ms):
+    """A stopping agent still reopens its runs' tickets while it waits for their holds to be replicated."""
+    records = InMemoryRecords()
+    history = JobHistoryStore(records, no_crontabs())
+    run = add_run(history, "dump", 1, is_waiting=False)
+    history.tickets.hold(run, 600_000)
+    if has_restarted:
+        history = JobHistoryStore(records, no_crontabs())
+    history.tickets.reopen((run.job, run.election), JobHistoryEntry.from_record(run))
+    assert ticket_of(history, run).held_until_ms == held_until_ms

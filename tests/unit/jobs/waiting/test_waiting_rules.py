@@ -7,6 +7,7 @@ from leader.jobs.waiting.rules import (
     ParentState,
     find_cancellation,
     latest_due_ms,
+    nearer_run_ms,
     scheduled_parent_state,
     unscheduled_parent_state,
 )
@@ -39,6 +40,13 @@ def test_latest_due_run_includes_the_same_minute(called_s, days_ago):
     """A timer may call a moment early."""
     line = GuardedCrontabLine("job", schedule=MIDNIGHT)
     assert latest_due_ms([line], DUE_MS + called_s * 1000) == DUE_MS - days_ago * DAY_MS
+
+
+def test_only_the_first_of_a_parents_later_runs_replaces_its_due_run():
+    """The parent runs every minute for half of the day. Needing its latest run would starve the child."""
+    first, second = run("done", 60), run("running", 120)
+    last_due_ms = DUE_MS - DAY_MS // 2
+    assert nearer_run_ms(history(first, second), last_due_ms, DUE_MS) == first.tick_ms
 
 
 def test_conditional_line_has_no_due_run():
