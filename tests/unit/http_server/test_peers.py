@@ -74,6 +74,13 @@ def test_peer_credentials_of_tcp_socket_raise_oserror() -> None:
 NOBODY_UID = pwd.getpwnam("nobody").pw_uid
 
 
+@pytest.fixture
+def _agent_is_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    # The agent's own user may do everything, and the tests may run as nobody.
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+
+
+@pytest.mark.usefixtures("_agent_is_root")
 async def test_jobs_user_may_claim_but_not_control() -> None:
     """Users match by name. The denial suggests the key first, then the group."""
     nobody = await identified_peer(NOBODY_UID, 65534, "games")
@@ -87,6 +94,7 @@ async def test_jobs_user_may_claim_but_not_control() -> None:
     assert claim_denial_reason(None, "games", ("nobody",)), "who is not known is nobody's user"
 
 
+@pytest.mark.usefixtures("_agent_is_root")
 async def test_denial_suggests_groupadd_for_missing_group() -> None:
     """The suggested command works as printed."""
     nobody = await identified_peer(NOBODY_UID, 65534, "no-such-group")

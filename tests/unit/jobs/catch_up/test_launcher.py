@@ -29,6 +29,7 @@ from tests.support.node import PROJECT
 from tests.unit.jobs.crontab.test_scanner import HOST, JOBS, SHELL, SPOOL, scan
 
 SOCKET, USER = "/run/leader/leader.sock", current_user()
+OTHER_USER = "root" if USER == "nobody" else "nobody"
 TICK_MS = clock.wall_ms() // DAY_MS * DAY_MS
 RUN = MissedRunStatus("backup", "default", TICK_MS, JOBS, USER, "")
 GUARD = "leader once backup --catch-up 6h"
@@ -146,7 +147,7 @@ def test_listed_run_starts_once_however_often_it_is_listed(machine: Machine, cro
     "changes",
     [
         *({"tick_ms": TICK_MS + offset} for offset in (1, MINUTE_MS, -DAY_MS, DAY_MS, 10**30, -(10**30))),
-        *({"tick_ms": "0"}, {"job": "other"}, {"job": "../backup"}, {"election": "db"}, {"user": "nobody"}),
+        *({"tick_ms": "0"}, {"job": "other"}, {"job": "../backup"}, {"election": "db"}, {"user": OTHER_USER}),
         *(
             {"file": name}
             for name in ("/planted", "/etc/cron.d/../../planted", "/etc/cron.d/a.bak", 7, "a\0")
