@@ -4,7 +4,6 @@ Only the requested command's module is imported. An unknown command imports all 
 suggest alternatives.
 """
 
-import contextlib
 import errno
 import importlib
 import io
@@ -88,15 +87,17 @@ def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> i
         from leader.config.redaction import redact_arguments  # noqa: PLC0415 - rarely needed
 
         messages = [redact_arguments(message, arguments) for message in messages]
-    if arguments[:1] == ["health"]:
-        with contextlib.suppress(OSError):
-            print(f"LEADER UNKNOWN - {printable('; '.join(messages))}", flush=True)
-        return UNKNOWN
     prefix = JOURNAL_ERROR_PREFIX if is_stderr_journal() else ""
-    with contextlib.suppress(OSError):
-        for message in messages:
-            print(f"{prefix}leader: {printable(message)}", file=sys.stderr)
-    return code
+    is_health = arguments[:1] == ["health"]
+    try:
+        if is_health:
+            print(f"LEADER UNKNOWN - {printable('; '.join(messages))}", flush=True)
+        else:
+            for message in messages:
+                print(f"{prefix}leader: {printable(message)}", file=sys.stderr)
+    except OSError:
+        discard_output(1 if is_health else 2)
+    return UNKNOWN if is_health else code
 
 
 def describe_unexpected_error(error: Exception) -> str:
@@ -151,6 +152,9 @@ def flush() -> None:
         raise Refused(f"the output cannot be written: {error.strerror}") from None
 
 
-def discard_output() -> None:
-    """Redirect standard output to /dev/null after a write error, so that the flush at exit cannot fail."""
-    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+def discard_output(descriptor: int = 1) -> None:
+    """Redirect a standard stream to /dev/null after a write error.
+
+    Otherwise Python's flush at exit would fail too, and replace the exit code with 120.
+    """
+    os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)

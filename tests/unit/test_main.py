@@ -36,14 +36,9 @@ def test_crontab_shell_imports_no_slow_modules() -> None:
     assert not set(done.stdout.split()) & {"dataclasses", "enum", "pathlib", "re", "signal", "typing"}
 
 
-FAILS_AT_EXIT = pytest.mark.xfail(
-    reason="Python exits with 120 if it cannot flush the buffered error at exit"
-)
-
-
 @pytest.mark.parametrize(
     ("ending", "unbuffered"),
-    [("2>&-", ""), ("2>/dev/full", "1"), pytest.param("2>/dev/full", "", marks=FAILS_AT_EXIT)],
+    [("2>&-", ""), ("2>/dev/full", "1"), ("2>/dev/full", "")],
     ids=["closed", "full and unbuffered", "full"],
 )
 def test_closed_or_full_stderr_keeps_exit_code_and_empty_stdout(
@@ -54,6 +49,13 @@ def test_closed_or_full_stderr_keeps_exit_code_and_empty_stdout(
     command = f'exec "$0" -m leader config check --config /nowhere {ending}'
     done = subprocess.run(["sh", "-c", command, sys.executable], capture_output=True, check=False, timeout=30)
     assert (done.returncode, done.stdout) == (78, b"")
+
+
+def test_health_exits_with_3_although_its_error_cannot_be_written(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its errors go to standard output."""
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    command = 'exec "$0" -m leader health --socket /nowhere >/dev/full'
+    assert subprocess.run(["sh", "-c", command, sys.executable], check=False, timeout=30).returncode == 3
 
 
 def test_closed_standard_descriptors_are_not_reused() -> None:
