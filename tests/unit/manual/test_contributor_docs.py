@@ -78,10 +78,19 @@ def test_cited_make_targets_exist() -> None:
 
 def test_architecture_lists_every_package_and_redis_key() -> None:
     """`test_capacity.py` checks the tables of shared records."""
-    code_map = CODE_BLOCK.findall((PACKAGE / "ARCHITECTURE.md").read_text().partition("## Code map")[2])[0]
-    assert {file.parent.name for file in PACKAGE.glob("*/__init__.py")} <= set(code_map.split())
+    maps = " ".join(CODE_BLOCK.findall((PACKAGE / "ARCHITECTURE.md").read_text().partition("## Code map")[2]))
+    packages = (
+        file.parent.name for top in (".", "jobs", "admin") for file in (PACKAGE / top).glob("*/__init__.py")
+    )
+    assert set(packages) <= set(re.findall(r"\w+", maps))
     keys = ClusterRedisKeyspace("CLUSTER", "node", 0).all_keys(["NAME"])
     assert {key.removeprefix("leader:CLUSTER:") for key in keys} <= citations("ARCHITECTURE.md")
+
+
+def test_readme_of_the_tests_has_a_row_for_each_folder() -> None:
+    """The folder `support` has no tests of its own."""
+    rows = re.findall(r"^\| `(\w+)` \|", (PROJECT / "tests/README.md").read_text(), re.MULTILINE)
+    assert {*rows, "support"} == {file.parent.name for file in PROJECT.glob("tests/*/*.py")}
 
 
 @pytest.mark.parametrize(
