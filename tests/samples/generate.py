@@ -18,6 +18,7 @@ import redis
 
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_COMMAND_CHECK,
     RELEASES_WITH_HOLDS,
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
@@ -33,6 +34,7 @@ from tests.samples.deploy import record_deploy
 from tests.samples.installation import record_installation
 from tests.samples.job_controls import record_job_controls
 from tests.samples.maintenance import record_maintenance
+from tests.samples.missing_command import record_missing_command
 from tests.samples.outage import record_outage
 from tests.samples.recording import read_consistent_files, read_cron_files, read_responses, record_file, run
 from tests.samples.replica import record_gvisor, record_replica
@@ -44,6 +46,7 @@ from tests.samples.stored import (
     INSTALLATION,
     JOB_CONTROLS,
     MAINTENANCE,
+    MISSING_COMMAND,
     OUTAGE,
     PASSWORD,
     REPLICA,
@@ -137,6 +140,9 @@ def main() -> None:
             files |= {f"{CHAIN}/{name}": text for name, text in record_chain(release).items()}
             files |= {f"{GVISOR}/{name}": text for name, text in record_gvisor(release).items()}
             files |= {f"{INSTALLATION}/{name}": text for name, text in record_installation(release).items()}
+        if commit in RELEASES_WITH_COMMAND_CHECK:
+            missing = record_missing_command(release)
+            files |= {f"{MISSING_COMMAND}/{name}": text for name, text in missing.items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -75,6 +75,7 @@ from leader.records.model import ReplicatedTableSchema, SharedRecord
 from leader.records.table import ReplicatedRecordTable
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_COMMAND_CHECK,
     RELEASES_WITH_HOLDS,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_RUN_LOG,
@@ -89,6 +90,7 @@ from tests.samples.stored import (
     DEPLOY,
     JOB_CONTROLS,
     MAINTENANCE,
+    MISSING_COMMAND,
     OUTAGE,
     PASSWORD,
     REPLICA,
@@ -141,6 +143,7 @@ SCHEMAS = {
     "0.6.0": SCHEMAS_0_6,
     "0.7.0": SCHEMAS_0_7,
     "0.8.0": SCHEMAS_0_8,
+    "0.9.0": SCHEMAS_0_8,
 }
 """The tables of shared records in each version."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
@@ -158,6 +161,7 @@ CLUSTERS = [
     *JOB_CONTROL_CLUSTERS,
     *(f"{commit}/{name}" for commit in RELEASES_WITH_RUN_TICKETS for name in (SPLIT, REPLICA)),
     *(f"{commit}/{CHAIN}" for commit in RELEASES_WITH_HOLDS),
+    *(f"{commit}/{MISSING_COMMAND}" for commit in RELEASES_WITH_COMMAND_CHECK),
 ]
 
 

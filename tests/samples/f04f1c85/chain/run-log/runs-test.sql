@@ -1,0 +1,30 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799101918828,1799101972307);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799101945912,'dump:default','66cc5c01cb7de6b4d5c2f0288ef3f5c0','done','a',1799101927816,18,0,1,1,'',1799101946129,0,1);
+INSERT INTO "runs" VALUES(1799101946525,'dump:default','skip-1','disabled','a',0,0,0,1,1,'',1799101946528,0,1);
+INSERT INTO "runs" VALUES(1799101946661,'upload:default','f6bb461f70b4c6f9dd419520ffb194f6','stopped','a',1799101927816,6,75,45000,1,'dependency',1799101946669,1,1);
+INSERT INTO "runs" VALUES(1799101946797,'healed:default','93af217dea50aa5bc4dd28e9d16844b5','failed','a',1799101927816,9,3,1,1,'',1799101947002,1,1);
+INSERT INTO "runs" VALUES(1799101958989,'healed:default','22b9d65888a2392d8af4d9c8dbe15484','done','a',1799101927816,13,0,1,1,'',1799101959205,0,1);
+INSERT INTO "runs" VALUES(1799101959193,'export:default','b8dfe1a7a2e9bb30597ad497b0e04868','interrupted','a',1799101927816,34,143,45000,1,'',1799101959243,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('dump:default',0,2,0);
+INSERT INTO "shares" VALUES('export:default',1,1,0);
+INSERT INTO "shares" VALUES('healed:default',0,1,0);
+INSERT INTO "shares" VALUES('healed:default',1,1,0);
+INSERT INTO "shares" VALUES('upload:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799101894708,1799101974984);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799101903999,'report:default','2c953ba07c5a232247f07ba61add9b7e','done','a',1799101903698,29,0,45000,1,'',1799101904031,0,1);
+INSERT INTO "runs" VALUES(1799101904054,'archive:default','5c2c3a4df991fdd3993598954b034193','failed','a',1799101903698,13,3,45000,1,'',1799101904143,1,1);
+INSERT INTO "runs" VALUES(1799101904132,'orphan:default','e089ccb9d294d64079e26d7e255aff5a','stopped','a',1799101903698,10,75,45000,1,'dependency',1799101904145,1,1);
+INSERT INTO "runs" VALUES(1799101904449,'upload:default','a0a995df059c14e6e9fd9a0024be02cb','done','a',1799101903698,3,0,45000,1,'',1799101904652,0,1);
+INSERT INTO "runs" VALUES(1799101904485,'index:default','6b04d42e5b91c93d096ba25ec0ef09b0','done','a',1799101903698,2,0,45000,1,'',1799101904652,0,1);
+INSERT INTO "runs" VALUES(1799101904515,'dump:default','4f8020d7a7dbbb5647253c09382fa52c','running','a',1799101903698,0,0,45000,1,'',1799101904518,0,1);
+INSERT INTO "runs" VALUES(1799101973827,'cancelled:default','f07f613dccd2350d45da04c5da2c610a','running','a',1799101903698,0,0,45000,1,'',1799101973856,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('archive:default',1,1,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('dump:default',0,1,0);
+INSERT INTO "shares" VALUES('index:default',0,1,0);
+INSERT INTO "shares" VALUES('orphan:default',1,1,0);
+INSERT INTO "shares" VALUES('report:default',0,1,0);
+INSERT INTO "shares" VALUES('upload:default',0,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

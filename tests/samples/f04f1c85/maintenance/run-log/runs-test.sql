@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799102439460,1799102499462);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799102448557,'db-statistics:default','0fe03be2fd25d7a5fc67ffb094c830f7','done','a',1799102448421,16,0,45000,1,'',1799102448769,0,1);
+INSERT INTO "runs" VALUES(1799102448679,'tolerated:default','b4e9356b57db68dece888d3f826f0b58','failed','a',1799102448421,16,3,45000,1,'',1799102448711,1,1);
+INSERT INTO "runs" VALUES(1799102448768,'retried:default','2e5476faa7af22da965f25e2f18c8c10','failed','a',1799102448421,33,4,45000,2,'',1799102448815,1,1);
+INSERT INTO "runs" VALUES(1799102448866,'paged:default','8fb43f0e35f2c2fe70051c74437e2a86','done','a',1799102448421,19,0,45000,1,'',1799102448977,0,1);
+INSERT INTO "runs" VALUES(1799102448947,'redirected:default','5fe8e8bd79c3e7ad5fff74f0a29a7a1b','done','a',1799102448421,20,0,45000,1,'',1799102449181,0,1);
+INSERT INTO "runs" VALUES(1799102449074,'terminal:default','4dba549a6ec4b44669abe8f7a5e11d83','done','a',1799102448421,14,0,45000,1,'',1799102449181,0,1);
+INSERT INTO "runs" VALUES(1799102449189,'cancelled:default','leader.manual-4830b307bfac51fab71d6bd97313ef2b','stopped','a',1799102448421,1016,130,0,1,'ctrl-c',1799102450210,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('db-statistics:default',0,1,0);
+INSERT INTO "shares" VALUES('paged:default',0,1,0);
+INSERT INTO "shares" VALUES('redirected:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('terminal:default',0,1,0);
+INSERT INTO "shares" VALUES('tolerated:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

@@ -1,0 +1,35 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799101991320,1799103521330);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799102071856,'obsolete:default','a67a64b63ba58ce9a4424f912b25568c','done','a',1799101871906,8,0,45000,1,'',1799102861305,0,1);
+INSERT INTO "runs" VALUES(1799102072066,'retried:default','29d62554773ab23ffdb6d5fd3ab04a2a','done','a',1799101871906,23,0,45000,3,'',1799102861305,0,1);
+INSERT INTO "runs" VALUES(1799102072303,'retried:default','056f7d282c61cd41a852ac01902b381c','failed','a',1799101871906,14,3,1,1,'',1799102861305,1,1);
+INSERT INTO "runs" VALUES(1799102072582,'limited:default','cec9c282cb9fa49eb4aeb652cb25f6c9','stopped','a',1799101871906,1003,75,45000,1,'time-limit',1799102861305,1,1);
+INSERT INTO "runs" VALUES(1799102073773,'forced:default','leader.manual-33e2dc0dd7eba028605bf8270d2fe0d0','done','a',1799101871906,8,0,0,1,'',1799102861305,0,1);
+INSERT INTO "runs" VALUES(1799102073954,'stopped:default','053f274c8dd0d3b5eb6428d49ea01385','stopped','a',1799101871906,257,75,45000,1,'stop-request',1799102861305,1,1);
+INSERT INTO "runs" VALUES(1799102640000,'backup:default','leader.late-260-ad12e333e39aadc4302b7c3e4d4a805c','done','a',1799101871906,5,0,45000,1,'',1799103461328,0,1);
+INSERT INTO "runs" VALUES(1799103240000,'report:default','due-1799103240000','missed','a',0,0,0,45000,1,'',1799103486986,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('backup:default',0,1,0);
+INSERT INTO "shares" VALUES('forced:default',0,1,0);
+INSERT INTO "shares" VALUES('limited:default',1,1,0);
+INSERT INTO "shares" VALUES('obsolete:default',0,1,0);
+INSERT INTO "shares" VALUES('report:default',1,1,0);
+INSERT INTO "shares" VALUES('retried:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('stopped:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
