@@ -44,7 +44,7 @@ process-test: $(STAMP) ## real processes: signals, guards, library, TLS, the pre
 timing-test: $(STAMP) ## the other tests of real agents and servers, which a stall of the machine can fail; as root
 	@$(PYTEST) -n 7 --stage=timing
 
-cron-test: $(STAMP) ## the slow tests of real agents: under real cron, beside released versions, with a managed Redis; as root
+cron-test: $(STAMP) ## the slow tests of real agents: under real cron, beside the previous release, with a managed Redis; as root
 	@$(PYTEST) -n 8 --stage=cron
 
 examples-test: $(STAMP) ## the files in examples/, with the programs that they are written for; as root

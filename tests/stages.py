@@ -13,8 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import PREVIOUS_RELEASE
-
 TESTS = Path(__file__).parent
 
 
@@ -130,7 +128,7 @@ PROCESS = [
     "integration/test_commands.py",
     "integration/test_usage_errors.py",
     # The previous release.
-    f"e2e/test_released.py::*{PREVIOUS_RELEASE}*",
+    "e2e/test_released.py",
     # What may run as root, and what other users may do.
     "integration/test_job_owners.py",
     "integration/test_links.py",

@@ -1,7 +1,7 @@
 """Time from a signal to the leader's process until the next leader, for agents, etcd and a Redis lock.
 
     python -m tests.benchmarks.failover crashes --lease 2 [--candidates 3] [--times 100]
-    python -m tests.benchmarks.failover hand-overs --candidates 3 [--times 100] [--release COMMIT]
+    python -m tests.benchmarks.failover hand-overs --candidates 3 [--times 100] [--release]
 
 The peers are `etcdctl lock` and `etcdctl elect` on three etcd servers, and redis-py's lock.
 
@@ -9,9 +9,9 @@ A crash is SIGKILL at a random point between renewals; the clusters run in paral
 Leases start at 2 s because etcd raises shorter ones to that. Goal: at most the lease plus 100 ms (p99).
 
 A hand-over is a graceful shutdown. It takes milliseconds, so the systems take turns.
-With `--release`, that release takes turns too. Both versions are then installed from wheels, which needs the
-git history. Goals: at most 1.5 times etcd's median, and 1.05 times the release's. The first applies only to
-three candidates: more of them compete for this machine's cores, which a real cluster's would not.
+With `--release`, the previous release takes turns too. Both versions are then installed from wheels, which
+needs the git history. Goals: at most 1.5 times etcd's median, and 1.05 times the release's. The first applies
+only to three candidates: more of them compete for this machine's cores, which a real cluster's would not.
 """
 
 import argparse
@@ -36,7 +36,7 @@ from tests.benchmarks.precedence import describe_priority
 from tests.benchmarks.previous_release import install_versions
 from tests.benchmarks.published import HAND_OVER
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
-from tests.e2e.released import VERSIONS
+from tests.e2e.released import PREVIOUS_RELEASE, PREVIOUS_VERSION
 from tests.support.agents import short_directory
 from tests.support.redis_servers import RedisServers
 
@@ -70,7 +70,7 @@ def main() -> int:
     parser.add_argument("--lease", type=int, default=2, choices=PLANNED)
     parser.add_argument("--candidates", type=int, default=3)
     parser.add_argument("--times", type=int)
-    parser.add_argument("--release", choices=VERSIONS, help="also time the hand-overs of this release")
+    parser.add_argument("--release", action="store_true", help="also time the previous release's hand-overs")
     options = parser.parse_args()
     with peers() as (endpoints, url):
         if options.what == "crashes":
@@ -79,9 +79,11 @@ def main() -> int:
             crashes = CrashOptions(options.lease, options.candidates, times, min(times, clusters))
             compare_crashes(crashes, endpoints, url)
         else:
-            with hand_over_systems(options.candidates, options.release, endpoints, url) as systems:
+            with hand_over_systems(
+                options.candidates, endpoints, url, with_release=options.release
+            ) as systems:
                 times_ms = measure_in_turns(systems, options.times or 100)
-            report_hand_overs(HAND_OVER.format(options.candidates), times_ms, options.release)
+            report_hand_overs(HAND_OVER.format(options.candidates), times_ms)
     return exit_code()
 
 
@@ -186,13 +188,13 @@ SignalLeader = Callable[[signal.Signals, float], float]
 
 @contextmanager
 def hand_over_systems(
-    candidates: int, release: str | None, endpoints: str, url: str
+    candidates: int, endpoints: str, url: str, *, with_release: bool
 ) -> Iterator[dict[str, SignalLeader]]:
     """Start the candidates of each system, and yield the systems by name."""
     with ExitStack() as stack:
         programs: dict[str, tuple[str, ...]] = {OWN: THIS_CHECKOUT}
-        if release:
-            new, old = install_versions(stack.enter_context(short_directory()), release)
+        if with_release:
+            new, old = install_versions(stack.enter_context(short_directory()))
             programs = {OWN: new.command, RELEASE: old.command}
         commands = {SET_NX: set_nx(url, f"end{candidates}", HAND_OVER_LEASE_S)}
         if endpoints:
@@ -219,7 +221,7 @@ def measure_in_turns(systems: Mapping[str, SignalLeader], rounds: int) -> dict[s
     return times_ms
 
 
-def report_hand_overs(case: str, times_ms: Mapping[str, Sequence[float]], release: str | None) -> None:
+def report_hand_overs(case: str, times_ms: Mapping[str, Sequence[float]]) -> None:
     """Report each system's times, and the ratios of this checkout's median to etcd's and the release's."""
     own_ms = times_ms[OWN]
     figures = list(latency_figures(own_ms))
@@ -227,13 +229,13 @@ def report_hand_overs(case: str, times_ms: Mapping[str, Sequence[float]], releas
         ratio = median(own_ms) / median(times_ms[ETCD])
         max_ratio = MAX_RATIO_TO_ETCD if case == HAND_OVER.format(3) else None
         figures.append(Figure("ratio", ratio, "times etcd", most=max_ratio))
-    if release:
+    if RELEASE in times_ms:
         pairs = list(zip(own_ms, times_ms[RELEASE], strict=True))
-        figures += ratio_figures(pairs, median, f"times version {VERSIONS[release]}", MAX_RATIO_TO_RELEASE)
+        figures += ratio_figures(pairs, median, f"times version {PREVIOUS_VERSION}", MAX_RATIO_TO_RELEASE)
     report_row(case, OWN, figures, f"SIGTERM to `leader agent`, {describe_priority()}")
-    if release:
-        how = f"the same with release {release}"
-        report_row(case, f"version {VERSIONS[release]}", latency_figures(times_ms[RELEASE]), how)
+    if RELEASE in times_ms:
+        how = f"the same with release {PREVIOUS_RELEASE}"
+        report_row(case, f"version {PREVIOUS_VERSION}", latency_figures(times_ms[RELEASE]), how)
     if ETCD in times_ms:
         how = "SIGTERM to `etcdctl elect NAME VALUE`"
         report_row(case, etcd.version(), latency_figures(times_ms[ETCD]), how)

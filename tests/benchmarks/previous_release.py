@@ -76,9 +76,9 @@ def main() -> int:
     return exit_code()
 
 
-def install_versions(directory: Path, release: str = PREVIOUS_RELEASE) -> tuple[Release, Release]:
-    """Install this checkout and a release, and return them in that order."""
-    return install_checkout(directory), install_release(directory, release)
+def install_versions(directory: Path) -> tuple[Release, Release]:
+    """Install this checkout and the previous release, and return them in that order."""
+    return install_checkout(directory), install_release(directory)
 
 
 def install_checkout(directory: Path) -> Release:

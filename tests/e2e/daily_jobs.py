@@ -20,46 +20,37 @@ LATE_START_TIMEOUT_S = 150
 
 
 class DailyJobs:
-    """A cluster whose jobs are all due once, at `minute`."""
+    """A cluster whose job backup is due once, at `minute`."""
 
     def __init__(self, cluster: CronCluster) -> None:
         self.cluster = cluster
         self.minute = cluster.next_minute() + LEAD_MINUTES
         self.tick_ms = self.minute * MINUTE_S * 1000
-        self.crontab = "SHELL=/usr/bin/leader-once\n"
-        self.add_line("backup", command=f"echo $LEADER_TICK > {cluster.directory}/tick; record backup")
+        due = time.localtime(self.minute * MINUTE_S)
+        self.crontab = (
+            "SHELL=/usr/bin/leader-once\n"
+            f"{due.tm_min} {due.tm_hour} * * * root LEADER_JOB=backup LEADER_CATCH_UP=6h; "
+            f"echo $LEADER_TICK > {cluster.directory}/tick; record backup\n"
+        )
 
-    def add_line(self, job: str, *, command: str = "", minutes_before: int = 0) -> None:
-        """Add a daily line to the crontab that `prepare` installs."""
-        due = time.localtime((self.minute - minutes_before) * MINUTE_S)
-        settings = f"LEADER_JOB={job} LEADER_CATCH_UP=6h"
-        self.crontab += f"{due.tm_min} {due.tm_hour} * * * root {settings}; {command or f'record {job}'}\n"
-
-    def prepare(self, node: CronNode, *, has_launcher: bool = True) -> None:
+    def prepare(self, node: CronNode) -> None:
         """Install the crontabs and an alert command."""
         command = f'echo "$LEADER_TEXT" >> {self.cluster.directory}/messages'
         node.configure(replace(self.cluster.settings, more=f"[jobs]\non_trouble = {json.dumps([command])}"))
         node.write_crontab(self.crontab)
-        if has_launcher:
-            node.write_crontab(LAUNCHER, "leader-catch-up")
+        node.write_crontab(LAUNCHER, "leader-catch-up")
 
-    def start(self, *, has_launchers: bool = True, older: str = "") -> CronNode:
-        """Start all nodes, wait until each has saved what an outage needs, and return the leader.
-
-        `older` names a node of version 0.2. It only observes, since a candidate would prevent late starts.
-        """
-        nodes = self.cluster.nodes
-        for node in nodes.values():
-            self.prepare(node, has_launcher=has_launchers and node.name != older)
-            if node.name == older:
-                node.configure(replace(node.settings, elections={"default": 0}))
-        leader, candidates = self.cluster.start(), len(nodes.keys() - {older})
-        for node in nodes.values():
-            until(partial(has_saved_evidence, node, candidates, older), f"{node} has saved its evidence", 90)
+    def start(self) -> None:
+        """Start all nodes, and wait until each has saved what an outage needs."""
+        nodes = self.cluster.nodes.values()
+        for node in nodes:
+            self.prepare(node)
+        self.cluster.start()
+        for node in nodes:
+            until(partial(has_saved_evidence, node, len(nodes)), f"{node} has saved its evidence", 90)
         epoch_key = f"leader:{CLUSTER}:data-epoch"
         for index in range(3):
             until(partial(self.cluster.quorum.execute, index, "HGET", epoch_key, "id"), "a data epoch begins")
-        return leader
 
     def skip_the_run(self) -> None:
         """Move the clocks to some minutes after the run was due. The next launchers run in 20 s."""
@@ -87,12 +78,6 @@ class DailyJobs:
         self.wait_for_miss("backup")
         self.skip_the_run()
 
-    def messages(self) -> list[str]:
-        """Return the notified lines about the job backup."""
-        file = self.cluster.directory / "messages"
-        lines = file.read_text().splitlines() if file.exists() else []
-        return [line for line in lines if line.startswith("backup ")]
-
     def assert_one_late_start(self) -> None:
         """Wait for the late start, and check its time, its history and that it stays alone."""
         cluster = self.cluster
@@ -103,8 +88,7 @@ class DailyJobs:
         header, row = leader.run("jobs", "backup").output.splitlines()[-2:]
         assert dict(zip(header.split(), row.split(), strict=True))["LATE"] != "-"
         for node in cluster.nodes.values():
-            if node.runs and "PYTHONPATH" not in node.environment:
-                assert node.run(*LAUNCH).code == 0
+            assert node.run(*LAUNCH).code == 0
         assert len(cluster.runs("backup")) == 1
 
 
@@ -113,14 +97,12 @@ def saved(node: CronNode, pattern: str) -> str:
     return "".join(file.read_text() for file in node.state.glob(pattern))
 
 
-def has_saved_evidence(node: CronNode, candidates: int, older: str) -> bool:
+def has_saved_evidence(node: CronNode, candidates: int) -> bool:
     """Return whether the node has saved the checked time, the age of the lines, and the candidates."""
     records = saved(node, "records-*.log")
-    # While an older agent runs, no line history is kept.
-    if "schedule-checks/" not in records or not (older or "line-history/" in records):
+    if "schedule-checks/" not in records or "line-history/" not in records:
         return False
-    has_candidates = saved(node, "starts-*.json").count('["default",') == candidates
-    return node.name == older or (has_candidates and owed_line_count(node) > 0)
+    return saved(node, "starts-*.json").count('["default",') == candidates and owed_line_count(node) > 0
 
 
 def owed_line_count(node: CronNode) -> int:

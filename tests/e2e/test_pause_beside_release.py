@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
+from tests.e2e.released import Release, shared_release
 from tests.support.cron_cluster import MINUTE_S, CronCluster, cron_cluster, needs_cron_cluster
 from tests.support.polling import until
 
@@ -18,7 +18,7 @@ RUN_TIMEOUT_S = 150
 @pytest.fixture
 def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     """Return the previous release."""
-    return shared_release(tmp_path_factory, PREVIOUS_RELEASE)
+    return shared_release(tmp_path_factory)
 
 
 @pytest.fixture
@@ -48,13 +48,13 @@ def test_drain_of_released_command_waits_for_the_is_leader_job(
 
 
 def test_pause_waits_for_the_due_line_of_a_released_agent(release: Release, cluster: CronCluster) -> None:
-    """That agent's drain overlooks the running job, so the command must not say that nothing runs."""
+    """A drain then waits for the job that the line has started."""
     node = cluster.nodes["a"]
     node.program = release.command
     minute = start_and_wait_for_job(cluster)
     pause = shlex.join([sys.executable, "-m", "leader", "pause"])
     assert node.shell(pause).code == 0
     assert cluster.time() >= minute * MINUTE_S + 10
-    ended = node.shell(f"{pause} --drain --force")
-    assert ended.code == 0
-    assert "except perhaps from an `is-leader` line" in ended.output
+    ended = node.shell(f"{pause} --drain --force --timeout 1s")
+    assert ended.code == 1
+    assert "still waiting for cron job sleep (user root, pid " in ended.stderr

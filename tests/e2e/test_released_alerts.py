@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.e2e.daily_jobs import saved
-from tests.e2e.released import PREVIOUS_RELEASE, RELEASES_WITH_RECORDS, Release, shared_release
+from tests.e2e.released import Release, shared_release
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.example_jobs import install_crontab
@@ -43,15 +43,9 @@ class MixedCluster:
 
 
 @pytest.fixture
-def commit() -> str:
-    """Return the release of the node `old`, unless the test has this parameter."""
-    return PREVIOUS_RELEASE
-
-
-@pytest.fixture
-def mixed(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedCluster]:
+def mixed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MixedCluster]:
     """Provide the cluster."""
-    release = shared_release(tmp_path_factory, commit)
+    release = shared_release(tmp_path_factory)
     with seeded_quorum() as quorum, short_directory() as directory:
         command = f'test ! -e {directory}/refuses-$LEADER_NODE && echo "$LEADER_TEXT" >>{directory}/alerts'
         settings = Settings(
@@ -103,7 +97,6 @@ def test_ignored_file_is_alerted_once_although_the_released_node_takes_over(mixe
     assert [line.startswith("resolved") for line in mixed.alerts("invalid schedule")] == [False, True]
 
 
-@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
 def test_open_alert_outlasts_an_upgrade_and_gets_one_recovery(mixed: MixedCluster) -> None:
     """The upgraded agent has time to settle, to resolve the alert and to send that."""
     node = mixed.old

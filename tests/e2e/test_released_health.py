@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
-from tests.e2e.released import PREVIOUS_RELEASE, install_release
+from tests.e2e.released import install_release
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
@@ -72,11 +72,7 @@ def assert_healthy(cluster: Cluster, paused: Node | None, for_s: float) -> None:
 @pytest.mark.parametrize("name", DEPLOYMENTS)
 def test_healthy_cluster_stays_healthy_during_and_after_upgrade(name: str, tmp_path: Path) -> None:
     """The follower is upgraded first. The safeguards that are off are only displayed."""
-    deployment, release, alerts = (
-        DEPLOYMENTS[name],
-        install_release(tmp_path, PREVIOUS_RELEASE),
-        tmp_path / "alerts",
-    )
+    deployment, release, alerts = DEPLOYMENTS[name], install_release(tmp_path), tmp_path / "alerts"
     command = f'echo "$LEADER_TEXT" | tee -a {alerts}'
     settings = f"[jobs]\non_trouble = {json.dumps([command])}\n{deployment.settings}"
     with (

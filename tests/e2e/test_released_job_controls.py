@@ -1,4 +1,4 @@
-"""Locks, parents and `job disable --all` beside the previous release, and with 0.6, which lacks them."""
+"""Locks, parents and `job disable --all` beside the previous release."""
 
 import json
 import sys
@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.model.stop_causes import STOPPED_EXIT_CODE
-from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
+from tests.e2e.released import Release, shared_release
 from tests.e2e.test_released_alerts import MixedCluster
 from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
@@ -17,7 +16,6 @@ from tests.support import processes
 from tests.support.agents import Node, ProcessResult
 from tests.support.example_jobs import install_crontab
 from tests.support.gated_jobs import GatedJob, final_state
-from tests.support.inventories import inventory_of
 from tests.support.job_api import problem_kinds, run_job, status_of
 from tests.support.polling import always, until
 
@@ -25,14 +23,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.ti
 CURRENT_PROGRAMS = Path(sys.executable).parent
 RAN = ProcessResult(0, "ran\n")
 LEAP_DAY = "0 3 29 2 * root"
-VERSION_0_6 = "e3180216"
-with_version_0_6 = pytest.mark.parametrize("release", [VERSION_0_6], indirect=True)
 
 
 @pytest.fixture
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Install the previous release, unless the test names another commit."""
-    return shared_release(tmp_path_factory, getattr(request, "param", PREVIOUS_RELEASE))
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install the previous release."""
+    return shared_release(tmp_path_factory)
 
 
 @pytest.fixture
@@ -50,65 +46,6 @@ def call_line(programs: Path, node: Node, job: str, settings: str = "", command=
     """Call a crontab line as cron does, with the guard in `programs`. Each call is a new tick."""
     line = f"LEADER_JOB={job} LEADER_GAP=1ms {settings} {command}"
     return processes.run([str(programs / "leader-once"), "-c", line], node.base_environment())
-
-
-def assert_refused(result: ProcessResult, reason: str) -> None:
-    """Assert that the command has not run, and that one line gives the reason."""
-    assert (bool(result.code), result.output, result.stderr.count("\n")) == (True, "", 1), result
-    assert reason in result.stderr
-
-
-@with_version_0_6
-def test_released_guard_ignores_the_new_variables_and_refuses_wait_and_the_new_options(mixed) -> None:
-    """Under either agent, its job runs although the lock is held and the parent has failed."""
-    mixed.start(leader=mixed.new)
-    holder = GatedJob(mixed.new, "index", "--lock=db")
-    holder.wait_until_started()
-    run_job(mixed.new, "dump", 3)
-    settings = "LEADER_LOCK=db LEADER_NEEDS=dump LEADER_RERUN=6h LEADER_SLOW_AFTER=30m"
-    for node in (mixed.new, mixed.old):
-        hand_over(mixed.cluster, node)
-        assert call_line(mixed.release.programs, node, "upload", settings) == RAN
-        assert_refused(call_line(mixed.release.programs, node, "upload", "LEADER_OVERLAP=wait"), "'wait'")
-    for option in ("--lock=db", "--needs=dump", "--rerun=6h", "--slow-after=30m", "--overlap=wait"):
-        assert_refused(mixed.old.run("once", "other", option, "--", "echo", "ran"), option.partition("=")[0])
-    assert holder.finish() == 0
-
-
-@with_version_0_6
-def test_current_guard_under_a_released_agent_refuses_only_a_run_that_must_wait(mixed: MixedCluster) -> None:
-    """Both agents report the refused runs."""
-    mixed.start(leader=mixed.old)
-    assert call_line(CURRENT_PROGRAMS, mixed.old, "dump", "LEADER_RERUN=6h LEADER_SLOW_AFTER=30m") == RAN
-    assert final_state(mixed.old, "dump") == "done"
-    for number, setting in enumerate(("LEADER_LOCK=db", "LEADER_NEEDS=dump", "LEADER_OVERLAP=wait")):
-        result = call_line(CURRENT_PROGRAMS, mixed.old, f"job{number}", setting)
-        assert_refused(result, "the running agent is too old")
-        assert result.code == STOPPED_EXIT_CODE
-    for node in (mixed.old, mixed.new):
-        until(lambda node=node: problem_kinds(node).count("stopped") == 3, f"{node} reports each run")
-
-
-@with_version_0_6
-def test_doctor_warns_only_while_a_released_node_can_lead(mixed: MixedCluster) -> None:
-    """That node still reads the other's inventory."""
-    old, new = mixed.old, mixed.new
-
-    def warnings() -> list[dict]:
-        findings = json.loads(new.run("doctor", "--json", f"--config={new.config}").output)["findings"]
-        return [finding for finding in findings if finding["code"] == "node-ignores-settings"]
-
-    for node, programs in ((old, mixed.release.programs), (new, CURRENT_PROGRAMS)):
-        install_crontab(
-            node, f"SHELL={programs}/leader-once\n{LEAP_DAY} LEADER_JOB=dump LEADER_LOCK=db true\n"
-        )
-    mixed.start(leader=new)
-    assert [line["job"] for line in inventory_of(new, seen_by=old)["lines"]] == ["dump"]
-    (warning,) = warnings()
-    assert "old can lead with a version that is too old for the settings of dump" in warning.values()
-    old.configure(replace(old.settings, elections={"default": 0}))
-    old.reload()
-    until(lambda: not warnings(), "the warning ends", poll_s=1)
 
 
 def test_released_leader_obeys_disable_all_and_enable_all(mixed: MixedCluster) -> None:
@@ -160,17 +97,6 @@ def test_run_waits_for_the_lock_and_the_parent_of_the_other_version(mixed: Mixed
         assert job.finish() == 0
 
 
-@with_version_0_6
-def test_disable_all_is_refused_until_the_unsupported_node_has_stopped(mixed: MixedCluster) -> None:
-    """That node would run its jobs during the migration that follows the command."""
-    mixed.start(leader=mixed.new)
-    command = "job", "disable", "--all", "--wait=50s"
-    assert_refused(mixed.new.run(*command), "older version of leader on old may still run")
-    assert call_line(CURRENT_PROGRAMS, mixed.new, "pay") == RAN
-    mixed.old.stop()
-    until(lambda: mixed.new.run(*command).code == 0, "the jobs are disabled")
-
-
 def test_released_leader_raises_no_alert_for_a_cancelled_wait(mixed: MixedCluster) -> None:
     """The alert about a later failure shows that none is pending."""
     old, new = mixed.old, mixed.new
@@ -189,11 +115,7 @@ def test_released_leader_raises_no_alert_for_a_cancelled_wait(mixed: MixedCluste
     assert (mixed.alerts("index"), problem_kinds(old)) == ([], ["failed"])
 
 
-@pytest.mark.parametrize(
-    ("release", "agent"),
-    [(PREVIOUS_RELEASE, "old"), (PREVIOUS_RELEASE, "new"), (VERSION_0_6, "new")],
-    indirect=["release"],
-)
+@pytest.mark.parametrize("agent", ["old", "new"])
 def test_alert_threshold_works_with_the_other_versions_guard(mixed: MixedCluster, agent: str) -> None:
     """The first failure is tolerated, and the second is a problem."""
     node = mixed.cluster.nodes[agent]

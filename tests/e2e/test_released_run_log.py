@@ -1,11 +1,11 @@
-"""The run log beside the previous release, and after an upgrade from a release without one."""
+"""The run log beside the previous release, and after an upgrade from it."""
 
 import json
 from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.released import PREVIOUS_RELEASE, Release, shared_release
+from tests.e2e.released import Release, shared_release
 from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
@@ -18,9 +18,9 @@ SECRET = "s3cret"
 
 
 @pytest.fixture
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Install the previous release, unless the test names another commit."""
-    return shared_release(tmp_path_factory, getattr(request, "param", PREVIOUS_RELEASE))
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install the previous release."""
+    return shared_release(tmp_path_factory)
 
 
 @pytest.fixture
@@ -79,7 +79,6 @@ def test_other_version_lists_reads_and_deletes_a_runs_output(cluster: Cluster, n
     assert_refused(last_output(writer, "report"), "deleted")
 
 
-@pytest.mark.parametrize("release", ["8675ac3c"], indirect=True)
 def test_upgrade_stores_no_output_of_a_successful_run(cluster: Cluster) -> None:
     """That holds although another node logs output. The runs before the upgrade are listed."""
     node, new = cluster.nodes["old"], cluster.nodes["new"]

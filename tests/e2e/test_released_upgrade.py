@@ -7,7 +7,7 @@ import pytest
 
 from leader import __version__
 from tests.e2e.installed import build_wheel, run
-from tests.e2e.released import PREVIOUS_RELEASE, install_release
+from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.gated_jobs import GatedJob
 from tests.support.job_api import status_of
@@ -33,7 +33,7 @@ def wait_for_output(node: Node, job: str) -> None:
 @pytest.mark.parametrize("log_output", ["false", "true"])
 def test_upgrade_keeps_the_leadership_and_waiting_and_running_jobs(tmp_path: Path, log_output: str) -> None:
     """The old `leader once` loads some modules after its wait for a leader or a lock, and finds new ones."""
-    release = install_release(tmp_path, PREVIOUS_RELEASE)
+    release = install_release(tmp_path)
     wheel = build_wheel(tmp_path / "wheel")
     finish = tmp_path / "finish"
     with quorum_of(3) as quorum, short_directory() as directory:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import RELEASES_WITH_RUN_LOG, RELEASES_WITH_SETUP, install_release
+from tests.e2e.released import install_release
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.shell import Shell, network, shells
@@ -186,12 +186,10 @@ def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) ->
 
 @pytest.mark.slow
 @pytest.mark.needs("git")
-@pytest.mark.parametrize("commit", RELEASES_WITH_SETUP)
-def test_join_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_path: Path) -> None:
+def test_join_tokens_work_between_versions(nodes: list[Shell], tmp_path: Path) -> None:
     """Each version joins with the other's token, and this one takes over the released version's files."""
-    (released,) = install_release(tmp_path, commit).command
+    (released,) = install_release(tmp_path).command
     first, second = nodes
-    both_log = commit in RELEASES_WITH_RUN_LOG
     for creator, joiner in ((released, "leader"), ("leader", released)):
         assert first.run(f"rm -f /etc/leader/*; {creator} setup {ADDRESS}").code == 0
         token = first.run(f"{creator} setup --token").said.strip()
@@ -199,7 +197,7 @@ def test_join_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_
         assert answer.code == 0, answer.said
         for node in nodes:
             assert "stays at generation 1" in node.run(f"echo {token} | leader setup --join").said
-        assert (logs_output(first), logs_output(second)) == (both_log or creator == "leader", both_log)
+        assert all(map(logs_output, nodes))
 
 
 def logs_output(node: Shell) -> bool:
@@ -209,11 +207,10 @@ def logs_output(node: Shell) -> bool:
     return "log_output = true" in shown.said
 
 
-def test_repeated_setup_after_an_upgrade_does_not_turn_logging_on(nodes: list[Shell], tmp_path: Path) -> None:
-    """Nor does a new machine that joins the upgraded node."""
-    (released,) = install_release(tmp_path, "8675ac3c").command
+def test_repeated_setup_does_not_turn_logging_on(nodes: list[Shell]) -> None:
+    """Nor does a machine that joins. The file lacks `jobs.log_output`, as if setup of 0.5 had written it."""
     first, second = nodes
-    assert first.run(f"{released} setup {UNUSED_ADDRESS}").code == 0
+    assert first.run(f"leader setup {UNUSED_ADDRESS} && sed -i /log_output/d {CONFIG_FILE}").code == 0
     for arguments in (ADDRESS, ADDRESS, "", "--rotate-secrets"):
         assert first.run(f"leader setup {arguments}").code == 0
     token = first.run("leader setup --token").said.strip()

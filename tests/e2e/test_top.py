@@ -15,7 +15,7 @@ from uuid import uuid4
 import pytest
 
 from leader.display.top.app import OFFLINE_MESSAGE
-from tests.e2e.released import PREVIOUS_RELEASE, shared_release
+from tests.e2e.released import shared_release
 from tests.e2e.terminal import Terminal, on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.integration.long_leases import long_lease_cluster
@@ -194,14 +194,14 @@ def test_top_draws_on_the_terminal_while_standard_error_is_redirected(
 def test_top_shows_all_panels_of_the_previous_releases_agent(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """That agent knows no result of an `is-leader` job."""
+    """The jobs' panel lists a `once` job and an `is-leader` job."""
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
         Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "") as cluster,
     ):
         node = cluster.add("old")
-        current, node.program = node.program, shared_release(tmp_path_factory, PREVIOUS_RELEASE).command
+        current, node.program = node.program, shared_release(tmp_path_factory).command
         install_crontab(
             node, "0 2 * * * root leader once report -- true\n* * * * * root leader is-leader && poll\n"
         )
@@ -211,10 +211,7 @@ def test_top_shows_all_panels_of_the_previous_releases_agent(
         node.program = current
         with top_of(node, directory) as screen:
             screen.tmux("resize-window", "-x", "140", "-y", "40")
-            text = screen.shows(
-                "old has led for", "votes for old", "old began to lead", "done    old", "poll "
-            )
-            assert re.search(r"poll +- +unknown", text), text
+            screen.shows("old has led for", "votes for old", "old began to lead", "done    old", "poll ")
 
 
 def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> None:

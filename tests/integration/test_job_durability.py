@@ -1,4 +1,4 @@
-"""No failure is forgotten at the job limit, on a full disk or beside older agents."""
+"""No failure is forgotten at the job limit or on a full disk."""
 
 import shlex
 from collections.abc import Iterator
@@ -9,13 +9,10 @@ import pytest
 
 from leader.api.run_reporting import JobRunLivenessConnection
 from leader.base.capacity import MAX_JOBS
-from leader.errors import Refused
 from leader.jobs.claims.runs import CLAIM_TABLE_LIMIT
-from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import claim, operate, request, run_job, status_of
 from tests.support.polling import until
-from tests.support.schemas import check
 
 DAY_MS = 86_400_000
 
@@ -83,30 +80,3 @@ def test_full_disk_stops_no_job_and_is_reported(cluster: Cluster) -> None:
     (state / "filler").unlink()
     until(lambda: not request(node, "/v1/job-status")[1]["storage_problem"], "the history is saved")
     assert "disabled/disabled" in (state / "records-test.log").read_text()
-
-
-@pytest.mark.slow
-@pytest.mark.needs("git")
-@pytest.mark.timeout(180)
-def test_released_agents_and_clients_work_with_the_job_history(cluster: Cluster, tmp_path: Path) -> None:
-    """An old client honours a disabled job, and an old agent's runs enter the history."""
-    new, old = cluster.nodes["a"], cluster.add("b", Settings(cluster.quorum.urls, "4s"))
-    old.program = install_release(tmp_path, "c08ba84").command
-    create_jobs(new)
-    run_job(new, "by-hand", manual=True)
-    for job, code in (("disabled", 9), ("other", 0)):
-        options = "--socket", str(new.socket), "--gap", "1ms", "--skipped-exit", "9"
-        assert old.run("once", job, *options, "--", "true").code == code
-    assert old.run("jobs", "--socket", str(new.socket)).code == 0
-    check(request(new, "/v1/jobs")[1], "jobs")
-    cluster.settle()
-    assert request(new, "/v1/jobs/daily/disable", {})[0] == 409
-    with pytest.raises(Refused, match="older version of leader on b"):
-        run_job(new, "daily", manual=True)
-    assert new.run("step-down", "--to", "b").code == 0
-    until(old.leads, "the released agent leads")
-    assert run_job(old, "daily", gap_ms=DAY_MS) == "taken"
-    assert run_job(old, "legacy", 6, b"ignored") == "yours"
-    until(lambda: "legacy" in (new.state / "records-test.log").read_text(), "its run is saved")
-    assert status_of(new, "legacy")["failure"]["code"] == 6
-    assert not any(old.problems().values())

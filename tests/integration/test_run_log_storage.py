@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from leader.jobs.run_log.database import MIN_FREE_MIB, TIMEOUT_S
-from tests.e2e.released import install_release
 from tests.integration.long_leases import RESTART_LEASE_S, unstarted_cluster
 from tests.support.agents import Cluster, Node, ProcessResult, term_of
 from tests.support.logged_jobs import (
@@ -23,7 +22,6 @@ from tests.support.polling import always, until
 from tests.support.state_disk import MOUNT_EXT4, MOUNT_TMPFS, start_on_own_disk
 
 needs_own_disk = pytest.mark.needs("root", "unshare", "nsenter", "mount", "mkfs.ext4", "fsfreeze")
-LAST_RELEASE_WITHOUT_LOG = "8675ac3c"
 DAMAGES: dict[str, Callable[[Path], object]] = {
     "deleted": Path.unlink,
     "truncated": lambda file: file.write_bytes(b""),
@@ -138,16 +136,13 @@ def test_hung_disk_stops_only_the_logging_until_it_responds(cluster: Cluster, le
 
 
 @needs_own_disk
-@pytest.mark.parametrize("version", [LAST_RELEASE_WITHOUT_LOG, "current"])
-def test_hung_disk_affects_reload_pause_and_stop_as_without_a_log(version: str, tmp_path: Path) -> None:
+def test_hung_disk_delays_reload_pause_and_exit_but_not_the_handover() -> None:
     """A stop hands over at once. A reload, a pause and the exit complete when the disk responds.
 
     A pause must be saved, and the kernel neither replaces nor ends a process while one of its writes hangs.
     """
-    with unstarted_cluster("ab", RESTART_LEASE_S, more=LOG_OUTPUT if version == "current" else "") as cluster:
+    with unstarted_cluster("ab", RESTART_LEASE_S, more=LOG_OUTPUT) as cluster:
         leader, follower = cluster.nodes.values()
-        if version != "current":
-            leader.program = install_release(tmp_path, version).command
         with start_on_own_disk(leader, MOUNT_EXT4) as disk:
             term = start_follower(cluster)
             with disk.frozen():

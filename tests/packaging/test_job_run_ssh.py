@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leader.api.job_control import fetch_job_status
-from tests.e2e.released import PREVIOUS_RELEASE, VERSIONS
+from tests.e2e.released import PREVIOUS_VERSION
 from tests.e2e.terminal import INTERRUPT, Terminal, on_terminal
 from tests.packaging.bare import ADDRESSES
 from tests.packaging.machine import Machine
@@ -213,9 +213,9 @@ def test_job_runs_on_a_leader_of_the_previous_release(
     leader: Machine, follower: Machine, deb: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     """The remote command has only released options."""
-    install(leader, released_package(PREVIOUS_RELEASE, deb, tmp_path_factory))
+    install(leader, released_package(deb, tmp_path_factory))
     try:
-        wait_for_leader(leader, VERSIONS[PREVIOUS_RELEASE])
+        wait_for_leader(leader, PREVIOUS_VERSION)
         options = "--election default --line /etc/cron.d/jobs:3 --ssh deploy@{}"
         assert "dash ran" in follower.do(f"leader job run {options} -- -dash")
     finally:

@@ -10,7 +10,7 @@ import pytest
 
 from leader import __version__
 from tests.e2e.installed import run
-from tests.e2e.released import extract_release
+from tests.e2e.released import PREVIOUS_VERSION, extract_release
 from tests.packaging.installed import INSTALLER, lead, start_servers, term, wait_until_leader
 from tests.packaging.late_run import assert_missed_run_starts_late
 from tests.packaging.machine import SHARED, Machine, machine
@@ -27,7 +27,7 @@ from tests.packaging.source import (
     run_in_source,
     start_listed_servers,
 )
-from tests.support.pages import blocks, blocks_of
+from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
@@ -145,17 +145,14 @@ def test_agent_restarts_from_a_new_environment_unless_its_configuration_is_inval
     assert "was restarted" not in node.do(install)
 
 
-@pytest.mark.parametrize("commit", ["e3180216", "1c90e960"])
-def test_installation_by_a_released_manual_is_taken_over_with_its_term(node, commit):
-    """Every file has changed since, and the scanner's unit has the manual's edit for SELinux."""
+def test_upgrade_from_the_previous_release_replaces_its_files_and_keeps_the_term(node):
+    """Every unit and crontab has changed since."""
     (node.shared / "old").mkdir()
-    page = extract_release(node.shared / "old", commit) / "leader/manual/guide/install.md"
-    (recipe,) = (block.text for block in blocks_of(page) if block.section == "With pip")
-    run_in_source(node, f"cd ../old/source\n{recipe}")
-    if commit == "e3180216":
-        node.do("sed -i '\\,/etc/shadow,d' /etc/systemd/system/leader-scan@.service")
+    extract_release(node.shared / "old")
+    run_in_source(node, f"cd ../old/source\n{INSTALL_ALONE}")
     start_servers(node)
     lead(node)
+    wait_for_version(node, PREVIOUS_VERSION)
     old_term = term(node)
     node.do(f"echo '# newer' | tee -a {SOURCE}/packaging/systemd/leader* {SOURCE}/packaging/cron/*")
     assert "Kept" not in run_in_source(node, UPGRADE)

@@ -6,7 +6,7 @@ from functools import partial
 
 import redis
 
-from tests.e2e.released import Release, install_release
+from tests.e2e.released import Release
 from tests.samples.outage import STEP_TIMEOUT_S, wait_for_records
 from tests.samples.recording import read_consistent_files, read_responses, run
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
@@ -14,7 +14,13 @@ from tests.support.gated_jobs import GatedJob, final_state
 from tests.support.polling import until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
-UNSUPPORTED_RELEASE = "e3180216"
+UNSUPPORTED_AGENT = """
+from leader.membership import entry
+entry.FEATURES = tuple(each for each in entry.FEATURES if each != entry.MIN_PEER_FEATURE)
+from leader.__main__ import main
+main()
+"""
+"""The released agent without the feature that its peers require, so that they take it for too old."""
 JOBS = ("dump", "upload", "healed", "export")
 
 
@@ -40,7 +46,7 @@ def record_chain(release: Release) -> dict[str, str]:
         cancel_rerun(a)
 
         old = cluster.add("old", replace(settings, elections={"default": 0}))
-        old.program = install_release(stack.enter_context(short_directory()), UNSUPPORTED_RELEASE).command
+        old.program = release.python, "-P", "-c", UNSUPPORTED_AGENT
         old.start()
         moved = cluster.add(
             "moved", replace(settings, urls=[quorum.urls[0].replace("127.0.0.1", "127.0.0.2")])

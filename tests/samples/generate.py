@@ -1,8 +1,8 @@
-"""Record the stored formats of a release by running its own programs. Needs root and takes 30 minutes.
+"""Record the stored formats of the newest release by running its programs. Needs root and takes 30 minutes.
 
-    python -m tests.samples.generate COMMIT
+    python -m tests.samples.generate
 
-First add the commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
+First add its commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
 scenario here or in a file beside this one, and the assertions in tests/unit/test_stored_formats*.py and
 tests/integration/test_stored_samples.py.
 """
@@ -16,19 +16,7 @@ from typing import Any
 
 import redis
 
-from tests.e2e.released import (
-    RELEASES_WITH_CATCH_UP,
-    RELEASES_WITH_COMMAND_CHECK,
-    RELEASES_WITH_HOLDS,
-    RELEASES_WITH_MUTES,
-    RELEASES_WITH_RECORDS,
-    RELEASES_WITH_RUN_LOG,
-    RELEASES_WITH_RUN_TICKETS,
-    RELEASES_WITH_SERVICES,
-    RELEASES_WITH_SETUP,
-    Release,
-    install_release,
-)
+from tests.e2e.released import PREVIOUS_RELEASE, Release, install_release
 from tests.samples.chain import record_chain
 from tests.samples.deploy import record_deploy
 from tests.samples.installation import record_installation
@@ -107,44 +95,34 @@ COMMANDS = (
     (0, "once", "cleanup", "--election", "reports", "-c", "true"),
 )
 """The expected exit code and the arguments of each command that the leader runs."""
+SCENARIOS = {
+    OUTAGE: record_outage,
+    DEPLOY: record_deploy,
+    MAINTENANCE: record_maintenance,
+    JOB_CONTROLS: record_job_controls,
+    SPLIT: record_split,
+    REPLICA: record_replica,
+    CHAIN: record_chain,
+    GVISOR: record_gvisor,
+    INSTALLATION: record_installation,
+    MISSING_COMMAND: record_missing_command,
+}
+"""The scenario that records each subdirectory of the samples."""
 
 
 def main() -> None:
-    """Write the samples of one release into a new directory."""
+    """Write the samples of the newest release into a new directory."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("commit", choices=RELEASES_WITH_SETUP)
-    commit = parser.parse_args().commit
-    if (SAMPLES / commit).exists():
-        parser.error(f"{commit} already has samples, which must not change")
+    parser.parse_args()
+    if (SAMPLES / PREVIOUS_RELEASE).exists():
+        parser.error(f"{PREVIOUS_RELEASE} already has samples, which must not change")
     with short_directory() as directory:
-        release = install_release(directory, commit)
-        files = record_setup(release, directory)
-        if commit in RELEASES_WITH_RECORDS:
-            files |= record_cluster(release)
-        if commit in RELEASES_WITH_CATCH_UP:
-            outage = record_outage(
-                release,
-                has_mutes=commit in RELEASES_WITH_MUTES,
-                has_services=commit in RELEASES_WITH_SERVICES,
-            )
-            files |= {f"{OUTAGE}/{name}": text for name, text in outage.items()}
-        if commit in RELEASES_WITH_SERVICES:
-            files |= {f"{DEPLOY}/{name}": text for name, text in record_deploy(release).items()}
-        if commit in RELEASES_WITH_RUN_LOG:
-            files |= {f"{MAINTENANCE}/{name}": text for name, text in record_maintenance(release).items()}
-        if commit in RELEASES_WITH_RUN_TICKETS:
-            files |= {f"{JOB_CONTROLS}/{name}": text for name, text in record_job_controls(release).items()}
-            files |= {f"{SPLIT}/{name}": text for name, text in record_split(release).items()}
-            files |= {f"{REPLICA}/{name}": text for name, text in record_replica(release).items()}
-        if commit in RELEASES_WITH_HOLDS:
-            files |= {f"{CHAIN}/{name}": text for name, text in record_chain(release).items()}
-            files |= {f"{GVISOR}/{name}": text for name, text in record_gvisor(release).items()}
-            files |= {f"{INSTALLATION}/{name}": text for name, text in record_installation(release).items()}
-        if commit in RELEASES_WITH_COMMAND_CHECK:
-            missing = record_missing_command(release)
-            files |= {f"{MISSING_COMMAND}/{name}": text for name, text in missing.items()}
+        release = install_release(directory)
+        files = record_setup(release, directory) | record_cluster(release)
+        for subdirectory, record in SCENARIOS.items():
+            files |= {f"{subdirectory}/{name}": text for name, text in record(release).items()}
     for name, text in files.items():
-        path = SAMPLES / commit / name
+        path = SAMPLES / PREVIOUS_RELEASE / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
 

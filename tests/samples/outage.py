@@ -18,10 +18,7 @@ from tests.support.polling import until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
 AGENT = f"""
-try:
-    from leader.jobs.catch_up import service
-except ImportError:  # up to 0.8
-    from leader.catch_up import service
+from leader.jobs.catch_up import service
 service.LEAVE_TIMEOUT_NS //= 60
 {WITHOUT_LONG_ALERT_DELAYS}"""
 """The released agent with shorter delays, which change no format."""
@@ -44,7 +41,7 @@ LEADER_RETRIES=2
 20 3 29 2 * root leader once differing -- echo {node}
 25 3 29 2 * nobody leader once denied -- true
 """
-"""From version 0.4 on, the first job's commands differ by their digests, and the second raises an alert."""
+"""The first job's commands differ by their digests, and the second raises an alert."""
 COMMANDS = (
     (0, "once", "obsolete", "--", "true"),
     (0, "once", "retried", "--retries", "2", "--retry-delay", "0", "-c", "[ $LEADER_ATTEMPT = 3 ]"),
@@ -58,11 +55,13 @@ API_PATHS = (
     "/v1/inventory",
     "/v1/catch-up",
     *(f"/v1/{route}/{job}" for route in ("job-status", "job-attempts", "job-trend") for job in JOBS),
+    "/v1/annotations",
+    "/v1/services",
 )
 STEP_TIMEOUT_S = 240
 
 
-def record_outage(release: Release, *, has_mutes: bool, has_services: bool) -> dict[str, str]:
+def record_outage(release: Release) -> dict[str, str]:
     """Take two released agents through missed runs and faults, and return the stored data of node a."""
     with ExitStack() as stack:
         # Node entries list the servers' addresses, which for Unix sockets would be local paths.
@@ -85,23 +84,19 @@ def record_outage(release: Release, *, has_mutes: bool, has_services: bool) -> d
         until(a.leads, "a leads")
         wait_for_records(a, "line-history/", "is-leader-checks/", "schedule-checks/")
         run_jobs(a)
-        if has_mutes:
-            wait_for_records(a, "owed-lines/", "is-leader-lines/")
-            mute_alerts(a)
-            for node in (a, b):
-                node.write_crontab(NEWER_CRONTAB.format(node=node.name), "newer")
+        wait_for_records(a, "owed-lines/", "is-leader-lines/")
+        mute_alerts(a)
+        for node in (a, b):
+            node.write_crontab(NEWER_CRONTAB.format(node=node.name), "newer")
         for node in (a, b):
             node.remove_crontab("obsolete")
         wait_for_records(a, "removed-jobs/", "cron-failover-checks/")
         miss_runs(cluster, minute)
-        if has_mutes:
-            a.config.write_text(f"no_such_key = 1\n{a.config.read_text()}")
-            wait_for_records(a, '"kind":"config-refused"', '"kind":"user-refused"')
-        pins = fail_service(a, b) if has_services else {}
+        a.config.write_text(f"no_such_key = 1\n{a.config.read_text()}")
+        wait_for_records(a, '"kind":"config-refused"', '"kind":"user-refused"')
+        pins = fail_service(a, b)
         cause_node_faults(a, b)
-        paths = (*API_PATHS, "/v1/annotations") if has_mutes else API_PATHS
-        paths = (*paths, "/v1/services") if has_services else paths
-        read_files = partial(read_consistent_files, a, server, partial(read_responses, a, paths))
+        read_files = partial(read_consistent_files, a, server, partial(read_responses, a, API_PATHS))
         files = until(read_files, "the records stop changing", poll_s=1)
         return files | pins | record_lost_majority(cluster) | {"stamps.json": read_stamps(a)}
 

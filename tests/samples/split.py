@@ -18,10 +18,7 @@ from tests.support.redis_servers import RedisServers
 from tests.support.services import wait_for_state
 
 AGENT = f"""
-try:
-    from leader.jobs.service_failover import policy
-except ImportError:  # up to 0.8
-    from leader.service_failover import policy
+from leader.jobs.service_failover import policy
 policy.MAX_DRAINED_NS //= 60
 {WITHOUT_LONG_ALERT_DELAYS}"""
 """The released agent with shorter delays, which change no format."""

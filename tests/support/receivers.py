@@ -12,12 +12,12 @@ BATCH_DELAY_S = 80
 ALERT_TIMEOUT_S = 180
 """How long to wait for a notification from a real agent."""
 WITHOUT_LONG_ALERT_DELAYS = """
-import leader.alerts.engine
+from leader.alerts import timers
 from leader.problems.kinds import PROPERTIES
 for key, properties in PROPERTIES.items():
     if (properties.delay_minutes or 0) > 1:
         PROPERTIES[key] = properties._replace(delay_minutes=0.2)
-getattr(leader.alerts, "timers", leader.alerts.engine).LATE_START_MINUTES = 0.2  # `engine` up to 0.8
+timers.LATE_START_MINUTES = 0.2
 from leader.__main__ import main
 main()
 """

@@ -16,7 +16,7 @@ from leader.membership.entry import RUN_TICKETS
 from leader.model.run_details import RunStage, RunTicket
 from leader.model.stop_causes import StopCause
 from leader.problems.kinds import ProblemKind
-from tests.e2e.released import PREVIOUS_RELEASE, RELEASES_WITH_HOLDS, VERSIONS
+from tests.e2e.released import PREVIOUS_VERSION, RELEASES_WITH_HOLDS
 from tests.samples.stored import SAMPLES
 from tests.unit.test_stored_formats import (
     JOB_CONTROL_CLUSTERS,
@@ -44,7 +44,7 @@ def test_every_record_survives_decoding_and_encoding(sample: str) -> None:
     """That includes the new values in the older tables."""
     encoded = {
         f"{schema.name}/{key}": schema.encode(value)
-        for schema in SCHEMAS[VERSIONS[PREVIOUS_RELEASE]]
+        for schema in SCHEMAS[PREVIOUS_VERSION]
         for key, value in read_table(sample, schema).items()
     }
     assert_same_json(encoded, {record.path: json.loads(record.text) for record in redis_records(sample)})

@@ -84,7 +84,7 @@ def test_stop_request_names_the_interrupted_run_whose_rerun_it_cancels(chain):
 
 
 def test_alert_about_an_unsupported_node_keeps_its_kind_and_node(chain):
-    """That node runs version 0.6."""
+    """That node lacks the feature that the release requires of its peers."""
     problems = (alert.problem for alert in read_table(chain, CURRENT_ALERT_SCHEMA).values())
     assert [each.node for each in problems if each.kind == ProblemKind.OLD_VERSION] == ["old"]
     assert ProblemKind.OLD_VERSION in read_node_entry(chain, "a").alert_kinds

@@ -11,6 +11,7 @@ from tests.benchmarks.page import page
 from tests.benchmarks.published import HAND_OVER
 from tests.benchmarks.rows import OWN, Row
 from tests.benchmarks.runs import Run
+from tests.e2e.released import PREVIOUS_VERSION
 
 RUN = Run("failover-among-3", "", "", 1.0, 0.0, False, 0, (), "a machine", "versions")
 
@@ -40,9 +41,9 @@ def test_hand_over_row_shows_ratios_to_etcd_and_release(
     recorded: list[Row] = []
     monkeypatch.setattr(rows, "record", recorded.append)
     times_ms = {OWN: [11.0, 12.0, 90.0], RELEASE: [release_ms] * 3, ETCD: [10.0] * 3, SET_NX: [50.0] * 3}
-    report_hand_overs(HAND_OVER.format(3), times_ms, "e3180216")
+    report_hand_overs(HAND_OVER.format(3), times_ms)
     (line,) = (line for line in page([RUN], recorded).splitlines() if "Planned hand-over" in line)
     _, own, _, goals, *_ = line.strip("| ").split(" | ")
     assert (own, goals) == ("12 ms, p99 90 ms, 1.2 times etcd", "≤ 1.5 times etcd: met")
-    assert f"time ratio {ratio} times version 0.6.0" in str(recorded[0])
-    assert f"≤ 1.05 times version 0.6.0: {verdict}" in str(recorded[0])
+    assert f"time ratio {ratio} times version {PREVIOUS_VERSION}" in str(recorded[0])
+    assert f"≤ 1.05 times version {PREVIOUS_VERSION}: {verdict}" in str(recorded[0])
