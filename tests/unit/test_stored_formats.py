@@ -30,7 +30,6 @@ from leader.alerts.records import (
 )
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
 from leader.alerts.tables import alert_key
-from leader.base import clock
 from leader.base.durations import DAY_MS, HOUR_MS, MILLISECOND_NS, MINUTE_MS
 from leader.election.store import TermStore
 from leader.jobs.catch_up.owed_line_records import OWED_LINES_SCHEMA
@@ -52,13 +51,10 @@ from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
 from leader.jobs.history.tickets import TICKET_SCHEMA
 from leader.jobs.history.trend_file import JobTrendFile, decode_totals, encode_totals
 from leader.jobs.inventory.wire import decode_inventory, digest_of, encode_inventory
-from leader.jobs.missed_runs import lease_check, line_history
+from leader.jobs.missed_runs import line_history
 from leader.jobs.missed_runs.records import (
-    IS_LEADER_LINES_SCHEMA,
-    LEASE_CHECK_SCHEMA,
     LINE_HISTORY_SCHEMA,
     SCHEDULE_CHECK_SCHEMA,
-    open_uncertain_run_file,
     open_unconfirmed_miss_file,
 )
 from leader.membership import entry as node_entry
@@ -114,7 +110,6 @@ SCHEMAS_0_3 = (
     *FIRST_SCHEMAS,
     CRON_FAILOVER_CHECK_SCHEMA,
     DELIVERY_FAILURE_SCHEMA,
-    LEASE_CHECK_SCHEMA,
     LINE_HISTORY_SCHEMA,
     NODE_ALERT_SCHEMA,
     REMOVAL_SCHEMA,
@@ -123,7 +118,7 @@ SCHEMAS_0_3 = (
     START_REPORT_SCHEMA,
     STOP_REQUEST_SCHEMA,
 )
-SCHEMAS_0_4 = (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA)
+SCHEMAS_0_4 = (*SCHEMAS_0_3, OWED_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA)
 SCHEMAS_0_5 = (*SCHEMAS_0_4, KNOWN_CANDIDATES_SCHEMA, V4_ALERT_SCHEMA)
 SCHEMAS_0_6 = (*SCHEMAS_0_5, CURRENT_ALERT_SCHEMA)
 SCHEMAS_0_7 = (
@@ -146,6 +141,8 @@ SCHEMAS = {
     "0.9.0": SCHEMAS_0_8,
 }
 """The tables of shared records in each version."""
+UNUSED_TABLES = ("is-leader-checks/", "is-leader-lines/")
+"""Versions 0.3 to 0.9 stored these tables."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
 """A node publishes these with its cron status, but no version reads them from a node entry."""
 OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
@@ -213,6 +210,11 @@ def read_inventory(sample: str, node: str) -> CrontabInventory:
     return decode_inventory(read_json(sample, "redis.json")["inventories"][digest])
 
 
+def last_term(outage: str) -> int:
+    """Return the term of the last leader, which it stored in a table that is no longer used."""
+    return json.loads(read_json(outage, "redis.json")["records"]["is-leader-checks/default"])["term"]
+
+
 def missed_job(commit: str) -> str:
     """Return the job whose run the silent cron missed. The samples of version 0.2 have no shared line."""
     return "shared" if commit in RELEASES_WITH_CATCH_UP else "minutely"
@@ -247,7 +249,8 @@ def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None
             for schema in schemas
             for key, value in read_table(sample, schema).items()
         }
-        assert_same_json(encoded, {record.path: json.loads(record.text) for record in redis_records(sample)})
+        records = [record for record in redis_records(sample) if not record.path.startswith(UNUSED_TABLES)]
+        assert_same_json(encoded, {record.path: json.loads(record.text) for record in records})
         tables.update(path.partition("/")[0] for path in encoded)
     assert tables == {schema.name for schema in schemas}
 
@@ -376,16 +379,6 @@ def test_cron_failover_state_loads_in_the_same_boot(commit: str, tmp_path: Path)
     assert open_cron_failover_file(directory, "another boot", dict).load() == {}
 
 
-def test_uncertain_runs_file_loads_leaders_and_reports(commit: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The reader limits times to the present, so the clock is set after them."""
-    monkeypatch.setattr(clock, "wall_ms", lambda: clock.MAX_WALL_MS)
-    leaders, reports = open_uncertain_run_file(SAMPLES / commit / "state", "test", tuple).load()
-    stored = read_json(commit, "state/uncertain-runs.json")
-    assert_same_json({election: asdict(leader) for election, leader in leaders.items()}, stored["leaders"])
-    assert_same_json([asdict(report) for report in reports], stored["reports"])
-    assert (leaders["default"].node, reports[0].previous, reports[0].successor) == ("a", "a", "b")
-
-
 def test_term_file_loads_the_highest_term(commit: str, tmp_path: Path) -> None:
     """The uncertain runs file names the same term."""
     shutil.copy(SAMPLES / commit / "state/terms.json", tmp_path)
@@ -486,20 +479,16 @@ def test_run_details_stop_requests_and_removals_decode_to_expected_values(outage
     assert read_table(outage, REMOVAL_SCHEMA) == {"obsolete:default": True}
 
 
-def test_line_history_and_is_leader_checkpoint_match_the_released_inventory(outage: str) -> None:
-    """A changed fingerprint or digest would hide the runs that are missed during an upgrade."""
+def test_line_history_matches_the_released_inventory(outage: str) -> None:
+    """A changed fingerprint would hide the runs that are missed during an upgrade."""
     entry, inventory = read_node_entry(outage, "a"), read_inventory(outage, "a")
     node = NodeCronSnapshot("a", entry.cron, inventory)
     history = read_table(outage, LINE_HISTORY_SCHEMA)["default"]
     present = {key for key, line in history.lines.items() if line.until_ms is None}
-    assert present == line_history.common_lines([node], "default", line_history.ONCE_GUARDS).keys()
+    assert present == line_history.common_lines([node], "default").keys()
     assert len(present) >= 2
     removed = next(line for line in history.lines.values() if line.until_ms is not None)
     assert removed.since_ms < removed.checked_ms < removed.until_ms < history.updated_ms
-    checkpoint = read_table(outage, LEASE_CHECK_SCHEMA)["default"]
-    assert (checkpoint.node, checkpoint.term > entry.ended[0].term) == ("a", True)
-    assert checkpoint.checked_ms >= entry.cron.clock_stepped_ms
-    assert checkpoint.lines_digest == lease_check._digest(node, "default")
 
 
 def test_catch_up_settings_refused_lines_and_clock_steps_decode_to_expected_values(outage: str) -> None:
@@ -528,7 +517,7 @@ def test_node_faults_decode_to_expected_values(outage: str) -> None:
     assert scans["b"].incomplete_since_ms >= read_node_entry(outage, "b").cron.changed_ms
     check = read_table(outage, CRON_FAILOVER_CHECK_SCHEMA)["default"]
     assert (check.follows_cron, check.block.reason) == (True, "no-successor")
-    assert check.term == read_table(outage, LEASE_CHECK_SCHEMA)["default"].term
+    assert check.term == last_term(outage)
 
 
 @pytest.mark.parametrize("release", RELEASES_WITH_SETUP)

@@ -14,8 +14,6 @@ from leader.base.steps import run_at_once
 from leader.jobs.catch_up.owed_line_records import OWED_LINES_SCHEMA
 from leader.jobs.catch_up.owed_lines import scanned_lines
 from leader.jobs.inventory.command_differences import find_command_differences
-from leader.jobs.missed_runs.lease_check import date_lines
-from leader.jobs.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.membership.entry import CONFIG_REFUSED
 from leader.model.node_cron import NodeCronSnapshot
 from tests.e2e.released import RELEASES_WITH_MUTES
@@ -23,7 +21,7 @@ from tests.samples.outage import NEWER_CRONTAB
 from tests.samples.stored import OUTAGE
 from tests.support.inventories import CrontabTree
 from tests.unit.jobs.crontab.test_scanner import scan, tree  # noqa: F401 - a fixture
-from tests.unit.test_stored_formats import only_run, read_inventory, read_node_entry, read_table
+from tests.unit.test_stored_formats import last_term, only_run, read_inventory, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("outage", [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_MUTES])
 
@@ -44,7 +42,7 @@ def test_owed_lines_match_the_released_inventory_and_owe_its_missed_runs(outage:
         assert not record.owes(lines[job], tick_ms - DAY_MS)
     # The lines were added in an earlier term than the one that the clock step began.
     assert all(0 < entry.added.term < record.revision.term for entry in record.lines.values())
-    assert record.revision.term == read_table(outage, LEASE_CHECK_SCHEMA)["default"].term
+    assert record.revision.term == last_term(outage)
 
 
 def test_mutes_decode_to_expected_values(outage: str) -> None:
@@ -56,18 +54,6 @@ def test_mutes_decode_to_expected_values(outage: str) -> None:
     assert job.mute.until_ms - job.mute.since_ms == 3 * DAY_MS
     assert job.is_active(only_run(outage, "report").tick_ms)
     assert job.version > cluster.version
-
-
-def test_is_leader_line_keeps_its_released_date(outage: str) -> None:
-    """The leader's own date is newer. A changed fingerprint or digest would make the line look that new."""
-    saved, node = read_table(outage, IS_LEADER_LINES_SCHEMA)["default"], read_snapshot(outage, "a")
-    checkpoint = read_table(outage, LEASE_CHECK_SCHEMA)["default"]
-    (remembered,) = saved.lines.values()
-    (line,) = (line for line in node.lines("default") if line.guard == "is-leader")
-    assert remembered.since_ms < node.line_installed_ms(line)
-    dated, history = date_lines(node, "default", checkpoint, saved, checkpoint.checked_ms)
-    assert dated.line_installed_ms(line) == remembered.since_ms
-    assert history == saved
 
 
 def test_command_digests_show_the_job_that_differs_between_nodes(outage: str) -> None:

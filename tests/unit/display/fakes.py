@@ -13,7 +13,7 @@ from leader.display.top.app import TopApp
 from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
 from leader.http_server.http import json_line
 from leader.jobs.crontab.command_labels import job_labels
-from leader.model.job_status import IsLeaderResult, JobStatusReport, LateRunForecast
+from leader.model.job_status import JobStatusReport, LateRunForecast
 from leader.model.run_log import RunListing
 from leader.problems.model import Problem
 from leader.problems.safeguards import SafeguardReport
@@ -59,7 +59,6 @@ class FakeAgent:
         self.safeguard_report_if_paused: SafeguardReport | None = None
         self.attempts: dict[str, int] = {}
         self.forecasts: tuple[LateRunForecast, ...] = ()
-        self.is_leader_results: tuple[IsLeaderResult, ...] = ()
         self.problems: tuple[Problem, ...] = ()
         """Added to those that follow from the view."""
         self.leaders: dict[str, str] = {}
@@ -93,9 +92,7 @@ class FakeAgent:
         return {"attempts": self.attempts}
 
     async def annotations(self, _job: str = "") -> Mapping[str, Any]:
-        return json.loads(
-            json_line({"forecasts": self.forecasts, "is_leader_results": self.is_leader_results})
-        )
+        return json.loads(json_line({"forecasts": self.forecasts}))
 
     async def scanned_leaders(self) -> Mapping[str, str]:
         return self.leaders

@@ -15,9 +15,7 @@ import pytest
 from leader.agent.counters import AgentMetricCounters
 from leader.agent.metrics import JobMetricsSnapshot, MetricsSnapshot, register_metrics_route
 from leader.agent.status_routes import register_verdict_route
-from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.messages import build_message
-from leader.base import clock
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, ServerLeaseView, StallOrClockJumpView
 from leader.cli.doctor import format_report
@@ -30,7 +28,6 @@ from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.page import write_page
 from leader.http_server.http import HttpRequest
 from leader.http_server.router import Router
-from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState, DeliveryFailure, NodeConditions, ScanHistory
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
 from leader.model.faults import FaultText
@@ -169,24 +166,6 @@ def lose_one_run(cluster: Cluster) -> None:
     cluster.results.clear()
 
 
-def report_uncertain_runs(cluster: Cluster) -> None:
-    """Publish the event for `is-leader` jobs that may not have run."""
-    event = {
-        "event": "runs-uncertain",
-        "jobs": "sync",
-        "count": 1,
-        "location": "/etc/cron.d/app:1",
-        "election": "default",
-        "term": 2,
-        "since": "2026-01-31T01:59:58Z",
-        "until": "2026-01-31T02:00:08Z",
-        "reason": "it was due",
-    }
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(clock, "wall_ms", lambda: cluster.now_ms)
-        EventAlertRecorder(cluster.tables.alerts, NodeRegistry(), has_receivers=True).on_event(event)
-
-
 def start_late(cluster: Cluster) -> None:
     """Record a run that has just started two minutes late."""
     cluster.distort = partial(with_lines, names="abc", catch_up_ms=HOUR_MS)
@@ -254,7 +233,6 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.INCIDENT: seen(
         replace, incidents=[StallOrClockJumpView("frozen", "2026-01-31T12:00:00Z", 0, 4000, "it stalled")]
     ),
-    ProblemKind.UNCERTAIN_RUNS: report_uncertain_runs,
     ProblemKind.NO_JOBS: lambda cluster: cluster.install("abc", []),
     ProblemKind.QUORUM_CHANGE: condition(is_changing_quorum=True),
     ProblemKind.FEATURE_DOWN: condition(failed_features=("metrics",)),

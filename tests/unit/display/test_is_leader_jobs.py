@@ -7,14 +7,11 @@ import pytest
 
 from leader.base.snapshot import LeadershipHistoryView
 from leader.display.job_list import short_names, summarize_jobs, with_labels
-from leader.display.jobs import job_notes, job_table, piped_job_table
+from leader.display.jobs import job_notes, job_table
 from leader.display.status_screen import piped_status, terminal_status
 from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.page import write_page
 from leader.jobs.crontab.command_labels import JobLabel
-from leader.model.annotations import AnnotationReport
-from leader.model.job_status import IsLeaderResult
-from leader.model.uncertain_runs import POSSIBLY_MISSED
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
@@ -25,18 +22,11 @@ from tests.unit.display.test_panels import PLAIN_JOB, THREE
 REPORT = replace(JOBS, jobs=(PLAIN_JOB,))
 LOST = Problem(
     "lost-runs",
-    f"{PLAIN_JOB.job} may have missed a run",
+    f"{PLAIN_JOB.job} missed a run",
     election="default",
     job=PLAIN_JOB.job,
-    subject=POSSIBLY_MISSED,
     at_ms=WALL_MS,
 )
-
-
-def annotations(outcome: str, node: str = "") -> AnnotationReport:
-    """Return the result of a run that was due 52 s ago."""
-    result = IsLeaderResult("default", WALL_MS - 52_000, outcome, node, (PLAIN_JOB.job,))
-    return AnnotationReport(is_leader_results=(result,))
 
 
 def page(problems=(), **more) -> str:
@@ -47,40 +37,8 @@ def page(problems=(), **more) -> str:
     return write_page(data, WebPageQuery())
 
 
-@pytest.mark.parametrize(
-    ("outcome", "node", "words"),
-    [
-        ("led", "web-1", "web-1 led"),
-        ("may-be-lost", "", "may be lost"),
-        ("pending", "", "pending"),
-        ("a-newer-outcome", "", "unknown"),
-    ],
-)
-async def test_every_screen_has_the_same_words_and_a_pipe_says_unknown(outcome, node, words) -> None:
-    """Only a pipe keeps the hash, and it has no age."""
-    known = annotations(outcome, node)
-    jobs = summarize_jobs(REPORT, annotations=known)
-    status = terminal_status(Verdict(THREE, ProblemReport("a", WALL_MS, ())), jobs, None)
-    agent = FakeAgent(THREE)
-    agent.job_report, agent.is_leader_results = REPORT, known.is_leader_results
-    async with top(agent) as pilot:
-        await shows(pilot, words)
-        texts = [screen(pilot), render(job_table(jobs, {}), width=80), render(*status, width=80)]
-    for text in (*texts, re.sub("<[^>]*>", " ", page(annotations=known))):
-        assert re.search(rf"python3 +{words} +52s", text), text
-    row = render(piped_job_table(jobs), width=None).splitlines()[1]
-    assert row.split()[:4] == [PLAIN_JOB.job, "unknown", "-", "-"]
-
-
-def test_result_is_not_pending_during_an_outage() -> None:
-    """No leader is about to confirm it."""
-    outage = Problem("no-leader", "nobody leads", election="default")
-    (job,) = summarize_jobs(REPORT, [outage], annotations=annotations("pending"))
-    assert (job.result().text, job.result_age_ms) == ("unknown", None)
-
-
 def test_columns_that_are_empty_in_every_row_are_dropped() -> None:
-    """An agent of 0.8 sends no result, so there is no age either."""
+    """A line that only asks has no run, so there is no age or node."""
     titles = render(job_table(summarize_jobs(REPORT), {}), width=120).splitlines()[0]
     assert titles.split() == ["JOB", "RESULT", "NEXT", "SCHEDULE", "LINE"]
     header = page().partition('<table class="jobs">')[2].partition("</thead>")[0]
@@ -116,11 +74,11 @@ async def test_warning_names_the_job_as_the_table_does() -> None:
     agent = FakeAgent(THREE)
     agent.job_report, agent.problems = REPORT, (LOST,)
     async with top(agent) as pilot:
-        await shows(pilot, "job python3 may have missed a run")
+        await shows(pilot, "job python3 missed a run")
         texts = [screen(pilot), render(*terminal_status(verdict, jobs, None), *job_notes(jobs), width=200)]
     for text in (*texts, re.sub("<[^>]*>", "", page((LOST,)))):
-        assert ("python3 may have missed a run" in text, PLAIN_JOB.job in text) == (True, False)
-    assert f'job <a href="?job={PLAIN_JOB.job}">python3</a> may' in page((LOST,))
+        assert ("python3 missed a run" in text, PLAIN_JOB.job in text) == (True, False)
+    assert f'job <a href="?job={PLAIN_JOB.job}">python3</a> missed' in page((LOST,))
     assert PLAIN_JOB.job in render(*piped_status(verdict, jobs, None), width=None)
 
 

@@ -12,8 +12,6 @@ from leader.display.top.election_panel import election_panel, timeline
 from leader.display.top.event_panel import event_panel
 from leader.display.top.layout import Layout
 from leader.display.top.model import DashboardStateCache
-from leader.model.job_status import IsLeaderResult
-from leader.model.uncertain_runs import POSSIBLY_MISSED
 from leader.problems.model import Problem
 from leader.problems.verdict import Verdict
 from tests.support.derived import report_from_status
@@ -354,13 +352,9 @@ def events_of(view, past, incidents=(), problems=(), width=100):
 
 
 def test_events_are_sentences_with_their_causes_newest_first() -> None:
-    """A hand-over is one event, and so is a report about several jobs."""
+    """A hand-over is one event."""
     freeze = StallOrClockJumpView("frozen", "2026-11-25T07:46:00Z", 0, 4000, "this node froze for 4 s")
-    lost = tuple(
-        Problem("lost-runs", "", job=job, subject=POSSIBLY_MISSED, at_ms=WALL_MS - 120_000) for job in "ab"
-    )
-    assert words_of(events_of(THREE, HISTORY, (freeze,), lost))[1:-1] == [
-        "│ 07:50:10 a, b may have missed a run │",
+    assert words_of(events_of(THREE, HISTORY, (freeze,)))[1:-1] == [
         "│ 07:50:00 web-1 took over, after up to 1m without a leader │",
         "│ 07:49:00 web-3 stopped leading: the agent's reason │",
         "│ 07:46:00 this node froze for 4 s │",
@@ -396,14 +390,13 @@ def test_failover_of_many_elections_is_one_event() -> None:
 
 
 async def test_wide_screen_shows_the_runs_of_the_selected_job() -> None:
-    """An `is-leader` job has its last due time instead."""
+    """An `is-leader` job that only asks has the facts of its line instead."""
     agent = FakeAgent(THREE)
     agent.job_report = JOBS
-    agent.is_leader_results = (IsLeaderResult("default", WALL_MS - 10_000, "led", "web-1", (PLAIN_JOB.job,)),)
     async with top(agent, (130, 30)) as pilot:
         await shows(pilot, "╭─ send-mails ", "07:51:09  exit 75  web-1  900ms")
         await pilot.press("end")
-        await shows(pilot, "╭─ python3 ", "last due  07:52:00  web-1 led")
+        await shows(pilot, "╭─ python3 ", "schedule")
         await pilot.resize_terminal(129, 30)
         await eventually(lambda: "╭─ python3 " not in screen(pilot))
 
