@@ -68,9 +68,7 @@ def build_short_message(notifications: Sequence[Notification]) -> AlertMessage:
 def _format_counts(notifications: Sequence[Notification]) -> str:
     new = sum(entry.reports_problem for entry in notifications)
     resolved = sum(entry.is_final and entry.alert.resolution is not None for entry in notifications)
-    has_events = any(entry.alert.problem.properties.is_event for entry in notifications)
-    commands = "leader health; leader jobs" + ("; leader history" if has_events else "")
-    return f"shortened; in total {new} reported and {resolved} resolved: {commands}"
+    return f"shortened; in total {new} reported and {resolved} resolved: leader health; leader jobs"
 
 
 def truncate(text: str, max_bytes: int) -> str:

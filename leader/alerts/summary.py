@@ -77,7 +77,6 @@ def _merge(clauses: Iterable[Clause]) -> Iterator[Clause]:
         elif count == 1:
             text = first.sentence or f"{first.subject} {first.text}"
         else:
-            is_pair = len(others) == count - 1 == 1
-            rest = others[0].subject if is_pair else format_count(count - 1, "other")
+            rest = others[0].subject if len(others) == 1 else format_count(len(others), "other")
             text = f"{first.subject} and {rest} {plural}"
         yield Clause(urgency, text, subjects=count)

@@ -60,11 +60,8 @@ class Problem:
     """The affected nodes, if there can be several."""
     jobs: tuple[str, ...] = ()
     """The affected jobs, or the first of them, if there can be several."""
-    job_count: int = 0
-    period_ms: tuple[int, ...] = ()
-    """For a report of uncertain runs, the start and the end of its period."""
     label: str = ""
-    """Words for a summary: the first of those jobs if its name is generated, or why a run did not start."""
+    """Words for a summary: why a run did not start."""
     is_plain: bool = False
     """Whether only the public fields are known, so that `fault` is the whole message."""
 

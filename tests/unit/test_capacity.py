@@ -50,6 +50,8 @@ from leader.redis_client.connection import MAX_REPLY_BYTES
 
 PROJECT = Path(__file__).parents[2]
 LONG_NAME = "x" * MAX_NAME_LENGTH
+UNUSED_TABLES = {"is-leader-checks": 1000, "is-leader-lines": 20}
+"""The max records of the tables that versions 0.3 to 0.9 have left on the Redis servers."""
 JOB_SCHEMAS = (
     HISTORY_SCHEMA,
     DISABLE_SCHEMA,
@@ -146,13 +148,19 @@ def stamp_reply_bytes() -> int:
 
     sizes = [len(f"*{2 * MAX_SHARED_RECORDS}\r\n")]
     sizes += (max_records(schema) * record_bytes(schema.name) for schema in schemas)
+    sizes += (count * record_bytes(name) for name, count in UNUSED_TABLES.items())
     return sum(sizes)
+
+
+def record_count() -> int:
+    """Return the number of records in all full tables."""
+    return sum(map(max_records, find_table_schemas())) + sum(UNUSED_TABLES.values())
 
 
 def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
     """An agent whose ACL lacks HSCAN reads them that way."""
     assert stamp_reply_bytes() < MAX_REPLY_BYTES
-    assert sum(map(max_records, find_table_schemas())) <= MAX_SHARED_RECORDS
+    assert record_count() <= MAX_SHARED_RECORDS
 
 
 def record_file_bytes() -> int:
@@ -237,7 +245,7 @@ def test_architecture_lists_every_shared_table_with_its_limits() -> None:
 def test_architecture_states_the_room_that_is_left() -> None:
     """A contributor plans a new table with these figures."""
     assert architecture_figures("Room that is left") == [
-        ("records of all tables", sum(map(max_records, find_table_schemas())), MAX_SHARED_RECORDS),
+        ("records of all tables", record_count(), MAX_SHARED_RECORDS),
         ("bytes of their stamps", stamp_reply_bytes(), MAX_REPLY_BYTES),
         ("bytes of the record file", record_file_bytes(), COMPACTION_BYTES),
     ]

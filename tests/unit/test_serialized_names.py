@@ -130,7 +130,7 @@ def test_released_kinds_of_problems_keep_their_names():
     released = (
         "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
         "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
-        "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
+        "storage job-limit incident no-jobs quorum-change feature-down scan-incomplete "
         "late-start config-refused no-spare service-down service-moved"
     )
     assert set(ProblemKind) >= set(released.split())

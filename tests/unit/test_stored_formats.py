@@ -143,6 +143,8 @@ SCHEMAS = {
 """The tables of shared records in each version."""
 UNUSED_TABLES = ("is-leader-checks/", "is-leader-lines/")
 """Versions 0.3 to 0.9 stored these tables."""
+REMOVED_KIND = "uncertain-runs"
+"""Versions 0.2 to 0.9 stored alerts of this kind."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
 """A node publishes these with its cron status, but no version reads them from a node entry."""
 OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
@@ -240,6 +242,15 @@ def test_record_file_loads_the_newest_version_of_each_record(sample: str) -> Non
     assert str(file.problem) == ""
 
 
+def without_unused_fields(record: SharedRecord) -> object:
+    """Return a record's JSON, without the fields that only a message about the removed kind needed."""
+    document = json.loads(record.text)
+    if f'"kind":"{REMOVED_KIND}"' in record.text:
+        for name in ("command", "job_count", "period_ms"):
+            document["problem"].pop(name, None)
+    return document
+
+
 def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None:
     """The samples cover every table."""
     schemas, tables = SCHEMAS[VERSIONS[commit]], set()
@@ -250,7 +261,7 @@ def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None
             for key, value in read_table(sample, schema).items()
         }
         records = [record for record in redis_records(sample) if not record.path.startswith(UNUSED_TABLES)]
-        assert_same_json(encoded, {record.path: json.loads(record.text) for record in records})
+        assert_same_json(encoded, {record.path: without_unused_fields(record) for record in records})
         tables.update(path.partition("/")[0] for path in encoded)
     assert tables == {schema.name for schema in schemas}
 

@@ -29,7 +29,13 @@ from tests.samples.stored import DEPLOY, MAINTENANCE, SAMPLES, read_json
 from tests.support.polling import eventually
 from tests.support.run_log import FakePubSubServer, log_nodes
 from tests.unit.jobs.run_log.test_service import long_timeouts  # noqa: F401 - a fixture
-from tests.unit.test_stored_formats import assert_same_json, only_run, read_node_entry, read_table
+from tests.unit.test_stored_formats import (
+    REMOVED_KIND,
+    assert_same_json,
+    only_run,
+    read_node_entry,
+    read_table,
+)
 
 pytestmark = pytest.mark.parametrize("commit", RELEASES_WITH_RUN_LOG)
 
@@ -121,7 +127,7 @@ def test_tolerated_cancelled_and_named_marks_decode_to_expected_values(sample: s
 def test_node_entries_give_alert_kinds_pauses_drains_and_service_marks(commit: str, sample: str) -> None:
     """Node a drains, and b is paused."""
     a, b = (read_node_entry(sample, node) for node in "ab")
-    assert {"failed", "service-down"} < set(a.alert_kinds) <= set(ALERTED_KINDS)
+    assert {"failed", "service-down"} < set(a.alert_kinds) <= {*ALERTED_KINDS, REMOVED_KIND}
     assert {RUN_LOG, PAUSED_INDEFINITELY} <= set(b.features)
     broken, worker = a.services
     assert (a.leaves, broken.blocker, broken.mark) == (True, ServiceMoveBlockReason.DRAIN, FailingMark.NEW)
@@ -138,6 +144,6 @@ def test_each_optional_field_of_an_alert_decodes_to_its_value(sample: str) -> No
     assert (spare.advice, spare.variant) == ("run on b: leader resume", ProblemVariant.RUNNING_SPARES)
     assert problems["server-down"].note == "no spare leader; 2 of 3 Redis servers"
     assert (problems["drift"].nodes, problems["drift"].jobs) == (("a", "b"), ("only-a", "only-b"))
-    assert (uncertain.job_count, uncertain.label) == (1, "/etc/cron.d/minutely:1")
+    assert uncertain.label == "/etc/cron.d/minutely:1"
     (declared,) = read_table(sample, CURRENT_ALERT_SCHEMA).values()
     assert (declared.problem.kind, declared.problem.subject) == ("service-down", "broken")

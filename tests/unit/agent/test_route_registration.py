@@ -50,9 +50,9 @@ async def test_route_uses_component_that_was_replaced_after_registration(
     agent: Agent, router: Router
 ) -> None:
     """A feature's component is looked up for each request."""
-    recorder = SimpleNamespace(reports=lambda: ["new"])
-    agent.features.cron_failover.start(lambda _scope: SimpleNamespace(uncertain_runs=recorder))
-    assert json.loads(router.respond(HttpRequest("GET", "/v1/uncertain-runs")).body) == {"reports": ["new"]}
+    trends = SimpleNamespace(report=lambda job: {"job": job})
+    agent.features.job_trend.start(lambda _scope: trends)
+    assert json.loads(router.respond(HttpRequest("GET", "/v1/job-trend/new")).body) == {"job": "new"}
 
 
 def add_job(agent: Agent, name: str) -> None:

@@ -143,7 +143,7 @@ def test_only_the_leader_counts_the_alerts_that_followers_raised_about_themselve
 
 @pytest.mark.parametrize(
     ("kind", "is_counted"),
-    [(ProblemKind.LATE_START, True), (ProblemKind.UNCERTAIN_RUNS, False), (ProblemKind.NO_JOBS, False)],
+    [(ProblemKind.LATE_START, True), (ProblemKind.SECOND_START, False), (ProblemKind.NO_JOBS, False)],
 )
 def test_event_is_counted_only_if_it_reports_no_loss(
     cluster: AlertCluster, kind: ProblemKind, *, is_counted: bool

@@ -63,7 +63,6 @@ def test_schemas_match_commands_with_json_option() -> None:
         "annotations",
         "features",
         "quorum",
-        "uncertain-runs",
         "problems",
         "inventory",
         "job-status",

@@ -18,7 +18,7 @@ from tests.unit.display.test_every_problem import FAULTS, SYNC, Cluster
 
 RELEASED_TABLES = {
     "alerts": "no-majority no-leader leader-not-ready server-down failed stopped interrupted missed stuck "
-    "uncertain-runs cron-down crontab drift no-jobs storage job-limit",
+    "cron-down crontab drift no-jobs storage job-limit",
     "node-alerts": "barred quorum-change undelivered feature-down scan-incomplete late-start",
     "alerts-v3": "config-refused user-refused",
     "alerts-v4": "no-spare service-down service-moved",
@@ -32,7 +32,6 @@ WITH_ALL_FIELDS = Problem(
     variant="time-zones",
     nodes=("a", "b"),
     jobs=("pay",),
-    job_count=1,
     label="label",
 )
 
@@ -97,9 +96,7 @@ def test_stored_problem_keeps_its_fields():
     assert record["problem"]["message"] == "fault: cause (note); advice"
 
 
-@pytest.mark.parametrize(
-    "damage", [{"fault": ""}, {"nodes": 1}, {"nodes": {}}, {"jobs": ["a b"]}, {"job_count": "x"}]
-)
+@pytest.mark.parametrize("damage", [{"fault": ""}, {"nodes": 1}, {"nodes": {}}, {"jobs": ["a b"]}])
 def test_alert_with_invalid_optional_fields_keeps_its_plain_message(damage):
     """A record that cannot be decoded would be deleted."""
     record = stored(WITH_ALL_FIELDS)
