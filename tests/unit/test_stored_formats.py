@@ -560,5 +560,7 @@ def test_released_alerts_keep_their_key_table_and_record(sample: str) -> None:
     alerts = [(schema, *item) for schema in ALERT_SCHEMAS for item in read_table(sample, schema).items()]
     assert alerts
     for schema, key, alert in alerts:
+        if alert.problem.kind == REMOVED_KIND:  # see `alerts/test_unknown_kinds.py`
+            continue
         assert (alert.problem.properties.table, alert_key(alert.problem)) == (schema.name, key)
         assert json.loads(json.dumps(schema.encode(alert))) == stored[f"{schema.name}/{key}"]

@@ -99,7 +99,7 @@ def test_previous_release_and_this_version_support_each_other():
     """Each would otherwise warn of the other as too old. Features with a state are not in `FEATURES`."""
     released = read_node_entry(f"{PREVIOUS_RELEASE}/{CHAIN}", "a").features
     assert MIN_PEER_FEATURE in released
-    assert set(released) <= set(FEATURES)
+    assert set(released) - set(FEATURES) == {"is-leader-checkpoint"}  # no supported release asks for it
 
 
 def test_scheduler_file_of_gvisor_has_the_working_directory(commit, tmp_path):
