@@ -57,8 +57,10 @@ def open_regular_file(path: Path, flags: int, mode: int = MODE) -> int:
     raise OSError(errno.ELOOP, "it is a link, or not a regular file", str(path))
 
 
-def replace(path: Path, text: str | Iterable[str], *, durably: bool, mode: int = MODE) -> None:
+def replace(path: Path, text: str | Iterable[str], *, durably: bool, mode: int | None = None) -> None:
     """Replace a file's content atomically, syncing it to disk if `durably` is set.
+
+    A given `mode` applies whatever the umask is.
 
     Raises:
         OSError: the write failed; the old file remains.
@@ -66,8 +68,10 @@ def replace(path: Path, text: str | Iterable[str], *, durably: bool, mode: int =
     new = path.with_suffix(".new")
     with contextlib.suppress(FileNotFoundError):
         new.unlink()  # left by a killed process
-    descriptor = open_regular_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    descriptor = open_regular_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode or MODE)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+        if mode:
+            os.fchmod(descriptor, mode)
         file.writelines([text] if isinstance(text, str) else text)
         file.flush()
         if durably:

@@ -76,6 +76,8 @@ class HttpResponse:
     """If false, the connection counts as idle during `produce`, so it can time out or be evicted."""
     is_for_job: bool = False
     """Whether the stream or the wait uses a slot that is reserved for jobs, if the client may run jobs."""
+    is_job_authorized: bool = False
+    """Whether the route has entitled the client to such a slot, even if it may not run other jobs."""
     on_job_slots_full: Callable[[int], "HttpResponse"] | None = None
     """Gets the number of those slots and responds at once. If it is None, an ordinary slot is tried."""
 

@@ -1,7 +1,7 @@
 """The slots for responses that keep a connection open: streams, and responses that are produced later.
 
-Jobs have separate slots, which only users who may run jobs can take. So jobs and other clients cannot
-crowd each other out.
+Jobs have separate slots, which only users who may run jobs and the lines of system crontabs can take. So
+jobs and other clients cannot crowd each other out.
 """
 
 from collections import Counter
@@ -108,7 +108,9 @@ class ResponseSlots:
         """Reserve a slot for a response. If none is free, return the response to send instead."""
         slots = self._waiting if response.produce is not None else self._streams
         # Anyone may open a guard, so the route alone does not entitle a client to a slot for jobs.
-        if response.is_for_job and self._privileges.may_run_jobs(connection.peer):
+        if response.is_job_authorized or (
+            response.is_for_job and self._privileges.may_run_jobs(connection.peer)
+        ):
             if not slots.jobs.is_full:
                 slots.jobs.add(connection)
                 return None

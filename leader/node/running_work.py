@@ -3,12 +3,15 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 
+from leader.base import clock
 from leader.base.immutable import immutable
 from leader.base.plurals import MAX_LISTED_NAMES
 from leader.election.driver import ElectionDriver
 from leader.election.shutdown import GuardOwner
 from leader.jobs.claims.coordinator import JobCoordinator
+from leader.model.gap import LINE_NONCE_PREFIX
 from leader.model.services import ServiceReport
+from leader.node.cron_jobs import MAX_JOB_AGE_MS
 
 
 @immutable
@@ -60,6 +63,16 @@ class RunningJobsSummary:
         return " and ".join(parts) or "nothing"
 
 
+def awaited_runs(jobs: JobCoordinator, election: str) -> dict[str, str]:
+    """Return the names of the election's running jobs on this node, by run ID, except for daemons."""
+    since_ms = clock.wall_ms() - MAX_JOB_AGE_MS
+    return {
+        run.nonce: run.job
+        for run in jobs.runs.running(election)
+        if run.tick_ms >= since_ms or not run.nonce.startswith(LINE_NONCE_PREFIX)
+    }
+
+
 def running_work(
     election: str, driver: ElectionDriver, jobs: JobCoordinator, services: Sequence[ServiceReport] | None
 ) -> RunningJobsSummary:
@@ -68,7 +81,7 @@ def running_work(
     return RunningJobsSummary(
         election,
         guarded=sum(not guard.stops_on_drain for guard in guards),
-        jobs=tuple(sorted(set(jobs.runs.running(election).values()))),
+        jobs=tuple(sorted(set(awaited_runs(jobs, election).values()))),
         is_returning=driver.guards.may_reconnect(),
         services=tuple(sorted({guard.service for guard in guards if guard.stops_on_drain})),
         owners=tuple(guard.owner for guard in guards if guard.owner and not guard.stops_on_drain),

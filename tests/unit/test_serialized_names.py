@@ -62,7 +62,7 @@ FIELDS = {
     LeadershipHistoryView: "leaderships incidents",
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
-    NodePauseResult: "pause warning is_idle",
+    NodePauseResult: "pause warning",
     RunningJobsSummary: "election guarded jobs is_returning due_line services owners leftovers",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services"

@@ -306,11 +306,11 @@ class JobRunTracker:
             advice=advice,
         )
 
-    def running(self, election: str) -> dict[str, str]:
-        """Return the names of the election's jobs that are running on this node, by run ID."""
-        runs = [known.run for known in self.cache.running(self._node)]
-        runs += [local.run for local in self._local_runs.values()]
-        return {run.nonce: run.job for run in runs if run.election == election}
+    def running(self, election: str) -> list[RunRecord]:
+        """Return the election's runs that are active on this node."""
+        runs = {known.run.nonce: known.run for known in self.cache.running(self._node)}
+        runs |= {nonce: local.run for nonce, local in self._local_runs.items()}
+        return [run for run in runs.values() if run.election == election]
 
     def unconnected(self, election: str) -> set[str]:
         """Return the names of the election's local jobs whose process is not connected to the agent."""

@@ -110,9 +110,8 @@ def running_cron_jobs(except_pid: int = 0) -> list[CronJobProcess] | None:
     stats = {pid: stat for pid in (psutil.pids() if crons else ()) if (stat := _read_stat(pid))}
     newest_first = sorted(stats.items(), key=lambda item: (int(item[1].start_time), item[0]), reverse=True)
     oldest_children = {stat.parent: (pid, stat.name) for pid, stat in newest_first}
-    ancestor = except_pid
-    while own := stats.pop(ancestor, None):
-        ancestor = own.parent
+    for ancestor in process_and_ancestors(except_pid):
+        stats.pop(ancestor, None)
     jobs = []
     for pid, stat in stats.items():
         if stat.parent in crons and stat.group == pid:
@@ -123,6 +122,13 @@ def running_cron_jobs(except_pid: int = 0) -> list[CronJobProcess] | None:
                     CronJobProcess(pid, stat.name, user, command, started_ns, oldest_children.get(pid))
                 )
     return jobs
+
+
+def process_and_ancestors(pid: int) -> Iterator[int]:
+    """Yield a process's ID, its parent's, and so on, as far as /proc shows them."""
+    while stat := _read_stat(pid):
+        yield pid
+        pid = stat.parent
 
 
 def _is_proc_hidden() -> bool:

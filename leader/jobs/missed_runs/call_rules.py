@@ -122,6 +122,9 @@ def is_false_miss(
     if not lines:  # the line may have been replaced while the call waited
         is_replaced = own.status.changed_ms > called_ms - MINUTE_MS and bool(own.has_lines(election))
         return is_replaced and not leader.job_lines(job, election)
+    # The leader's line has the same name but only asks, so its run leaves no record.
+    if any(not line.claims_runs for line in leader.job_lines(job, election)):
+        return True
     if called_ms - max(own.status.changed_ms, leader.status.changed_ms) >= DRIFT_PERIOD_MS:
         return False
     settled = {

@@ -7,16 +7,18 @@ So all of them count: a needless wait costs less than a job that a reboot kills.
 from collections.abc import Sequence
 
 from leader.base import clock
-from leader.base.durations import HOUR_MS, MILLISECOND_NS
+from leader.base.durations import HOUR_MS, MILLISECOND_NS, SECOND_NS
 from leader.base.immutable import immutable
 from leader.base.plurals import list_names
 from leader.base.sanitize import printable
-from leader.jobs.crontab.daemon import CronDaemonMonitor, CronJobProcess, running_cron_jobs
+from leader.election.rules.events import Instant
+from leader.jobs.crontab.daemon import TICK_NS, CronDaemonMonitor, CronJobProcess, running_cron_jobs
 from leader.jobs.crontab.guarded_lines import SHELLS
+from leader.model.node_cron import CronDaemonObservation
 
 MAX_JOB_AGE_MS = 24 * HOUR_MS
 """An older process is taken for a daemon, as in `leader is-leader && flock -n LOCK worker`."""
-REBOOT_MS = 2_000
+REBOOT_JOB_DELAY_NS = 2 * SECOND_NS
 """A job that started this soon after cron is an `@reboot` line, and is taken for a daemon too."""
 HIDDEN_PROC_WARNING = (
     "the drain has not waited for cron jobs that only ask `is-leader`, "
@@ -25,28 +27,36 @@ HIDDEN_PROC_WARNING = (
 
 
 @immutable
-class IsLeaderJobSearch:
+class CronJobSearch:
     """The jobs that a drain must wait for. `warning` is set if any other may be running."""
 
     jobs: tuple[CronJobProcess, ...] = ()
     warning: str = ""
 
 
-def find_is_leader_jobs(caller_pid: int) -> IsLeaderJobSearch:
-    """Search /proc for cron's jobs, except for the one that has requested the drain."""
-    found = running_cron_jobs(except_pid=caller_pid)
-    if found is None:
-        return IsLeaderJobSearch(warning=HIDDEN_PROC_WARNING)
+def find_cron_jobs(caller_pid: int, led_until: Instant) -> CronJobSearch:
+    """Search /proc for cron's jobs, except for the one that has requested the drain.
+
+    This node has led no election since `led_until`, so a job that started later has got no yes.
+    """
+    running = running_cron_jobs(except_pid=caller_pid)
+    if running is None:
+        return CronJobSearch(warning=HIDDEN_PROC_WARNING)
     cron = CronDaemonMonitor()
     cron.is_running()
-    cron_age_ms = cron.daemon.seen_ms - cron.daemon.started_ms if cron.daemon else MAX_JOB_AGE_MS
-    daemons = [
-        job
-        for job in found
-        if _age_ms(job) > MAX_JOB_AGE_MS or 0 <= cron_age_ms + 100 - _age_ms(job) < REBOOT_MS
-    ]
-    warning = f"the drain has not waited for what has run since boot or for a day: {describe_jobs(daemons)}"
-    return IsLeaderJobSearch(tuple(job for job in found if job not in daemons), warning if daemons else "")
+    found = [job for job in running if job.started_ns <= led_until]
+    daemons = [job for job in found if _is_daemon(job, cron.daemon)]
+    warning = (
+        f"the drain has not waited for what started with cron or over a day ago: {describe_jobs(daemons)}"
+    )
+    return CronJobSearch(tuple(job for job in found if job not in daemons), warning if daemons else "")
+
+
+def _is_daemon(job: CronJobProcess, cron: CronDaemonObservation | None) -> bool:
+    # A job may also be older than cron, which was restarted while it ran.
+    if cron is not None and 0 <= job.started_ns - cron.start_ticks * TICK_NS < REBOOT_JOB_DELAY_NS:
+        return True
+    return clock.now_ns() - job.started_ns > MAX_JOB_AGE_MS * MILLISECOND_NS
 
 
 def still_running(jobs: Sequence[CronJobProcess]) -> tuple[CronJobProcess, ...]:
@@ -74,7 +84,3 @@ def _shell_line(job: CronJobProcess) -> str | None:
         case (shell, "-c", text) if shell.startswith("/") and shell.rpartition("/")[2] in SHELLS:
             return text
     return None
-
-
-def _age_ms(job: CronJobProcess) -> int:
-    return (clock.now_ns() - job.started_ns) // MILLISECOND_NS
