@@ -132,7 +132,7 @@ def parse(text: str, *, is_dash: bool) -> ShellCommandList:
     Raises:
         ShellSyntaxError: the line is invalid or uses unsupported syntax.
     """
-    parser = _ShellParser(list(_tokenize(text, is_dash=is_dash)))
+    parser = _ShellParser(list(tokenize(text, is_dash=is_dash)))
     node = parser.command_list(0)
     if parser.next:
         raise ShellSyntaxError(f"unexpected {parser.next!r}")
@@ -156,7 +156,7 @@ def unquote(text: SourceMappedText, start: int = 0, end: int | None = None) -> S
     return SourceMappedText("".join(characters), offsets)
 
 
-def _tokenize(text: str, *, is_dash: bool) -> Iterator[ShellToken]:
+def tokenize(text: str, *, is_dash: bool) -> Iterator[ShellToken]:
     """Yield the words, operators and redirections before any comment."""
     offset = 0
     while (offset := _offset_after(WHITESPACE, text, offset)) < len(text) and text[offset] != "#":

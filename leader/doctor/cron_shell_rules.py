@@ -5,7 +5,7 @@ from bisect import bisect
 from collections.abc import Iterator
 from itertools import pairwise
 
-from leader.base.shell_parser import TextEdit
+from leader.base.shell_parser import TextEdit, tokenize
 from leader.doctor.cron_problem import CRITICAL, USUAL_PATH, WARNING, CrontabProblem, format_line_numbers
 from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, simple_commands
 from leader.jobs.crontab.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
@@ -131,6 +131,28 @@ def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             yield CrontabProblem(WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, remedy)
 
 
+def check_bash_redirects(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `>& FILE` under dash, which accepts only a descriptor's number or `-` there."""
+    for line in crontab.guarded:
+        edits = tuple(
+            edit
+            for script, shell in _scripts_with_shells(line)
+            if crontab.host.is_dash(shell)
+            for operator, target in pairwise(tokenize(script.text.text, is_dash=True))
+            if operator.raw == ">&" and not (target.text.isdecimal() or target.text == "-")
+            for edit in (
+                script.text.replace_range(operator.start, operator.end, ">"),
+                script.text.insert_after(target.end, " 2>&1"),
+            )
+        )
+        if edits:
+            summary = ">& FILE is bash syntax, but dash runs this command"
+            impact = "dash ends with a syntax error, and does not start the command"
+            yield CrontabProblem(
+                WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, edits=edits
+            )
+
+
 def _bash_remedy(crontab: ParsedCrontab, line: CrontabLine) -> str:
     if line.shell == ONCE_SHELL and not crontab.host.cron.supports_variables:
         return "start the command with: LEADER_SHELL=/bin/bash;"
@@ -167,4 +189,4 @@ def _bash_syntax(script: ParsedShellLine) -> Iterator[str]:
             yield "pipefail"
 
 
-RULES = (check_shell, check_guard_scope, check_replaced_shell, check_bash_syntax)
+RULES = (check_shell, check_guard_scope, check_replaced_shell, check_bash_syntax, check_bash_redirects)

@@ -12,6 +12,7 @@ from leader.doctor import (
     cron_duplicate_rules,
     cron_exit_rules,
     cron_file_rules,
+    cron_guard_rules,
     cron_job_rules,
     cron_lock_rules,
     cron_process_rules,
@@ -26,12 +27,14 @@ from leader.doctor.cron_problem import CrontabProblem, apply_edits
 from leader.jobs.crontab.crontab_file import CrontabFile, is_backup, load_crontab
 from leader.jobs.crontab.draft import load_draft
 from leader.jobs.crontab.parser import CronHostEnvironment, ParsedCrontab
+from leader.model.inventory import SOCKET_DENIED, USER_REFUSED
 
 RULES = (
     *cron_file_rules.RULES,
     *cron_shell_rules.RULES,
     *cron_variable_rules.RULES,
     *cron_call_rules.RULES,
+    *cron_guard_rules.RULES,
     *cron_timing_rules.RULES,
     *cron_result_rules.RULES,
     *cron_exit_rules.RULES,
@@ -43,6 +46,8 @@ RULES = (
 )
 """In the order in which their findings are reported."""
 ADVISORY_RULES = {
+    *cron_guard_rules.RULES,
+    cron_shell_rules.check_bash_redirects,
     *cron_result_rules.RULES,
     *cron_exit_rules.RULES,
     *cron_process_rules.RULES,
@@ -61,7 +66,7 @@ SYSTEM_CRON_RULES = {
     cron_result_rules.check_primary_tests,
 }
 """Rules about cron's directories, its mail or lines without a guard. `leader cron` has none of these."""
-SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election", "crontab-program-missing"}
+SHARED_CAUSE_CODES = {USER_REFUSED, SOCKET_DENIED, "crontab-election", "crontab-program-missing"}
 """The problems that one change outside the crontab can fix for all lines."""
 
 

@@ -1,0 +1,117 @@
+"""Rules for `is-leader` lines whose guard takes the job's prefix, or is joined to the job with `||`."""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from leader.base.shell_parser import ShellCommandList, ShellPipeline, ShellToken, SimpleShellCommand, TextEdit
+from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.jobs.crontab.guard_coverage import FILTERS, TESTS, executed_commands, may_start_job
+from leader.jobs.crontab.guarded_lines import (
+    ASSIGNMENT,
+    WRAPPERS,
+    ParsedLeaderCommand,
+    ParsedShellLine,
+    command_name,
+    program_name,
+    simple_commands,
+)
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
+
+GUARD_SETTING = re.compile(r"(?:LEADER_\w+|PATH|XDG_RUNTIME_DIR)=")
+"""The variables that are meant for the guard itself."""
+AND_OPERATOR = re.compile(r"\s*&&\s*")
+
+
+def check_guard_prefix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix."""
+    for line in crontab.calling:
+        for script, call in () if line.incomplete_guards else line.calls:
+            if call.name != "is-leader" or not call.before or not call.is_executed:
+                continue
+            prefix = [word for word in call.before if not GUARD_SETTING.match(word.text)]
+            jobs = _leader_only_jobs(script)
+            # In `timeout 5s leader is-leader && timeout 1h job`, each has its own prefix.
+            if jobs and (lost := _prefix_names(prefix) - _prefix_names([w for j in jobs for w in j.words])):
+                summary = f"only leader is-leader gets the prefix {', '.join(sorted(lost))}"
+                impact = "the job is a command of its own, and runs without it"
+                edits = _move_prefix(line, script, call, jobs)
+                remedy = "" if edits else "put the prefix before each command that needs it"
+                number = line.entry.number
+                yield CrontabProblem(WARNING, "crontab-guard-prefix", number, summary, impact, remedy, edits)
+
+
+def _leader_only_jobs(script: ParsedShellLine) -> list[SimpleShellCommand]:
+    """Return the commands that may start a program on the leader, and that a follower skips."""
+    only = executed_commands(script, is_leader=True) - executed_commands(script, is_leader=False)
+    commands = (command for command, _ in simple_commands(script.tree))
+    return [each for each in commands if id(each) in only and may_start_job(each)]
+
+
+def _prefix_names(words: Sequence[ShellToken]) -> set[str]:
+    """Return the variables and wrappers among the words, except wrappers that change nothing themselves."""
+    variables = {match[0] for word in words if (match := ASSIGNMENT.match(word.raw))}
+    return variables | (set(map(program_name, words)) & WRAPPERS) - {"env", "command", "busybox"}
+
+
+def _move_prefix(
+    line: CrontabLine, script: ParsedShellLine, call: ParsedLeaderCommand, jobs: Sequence[SimpleShellCommand]
+) -> tuple[TextEdit, ...]:
+    """Return edits that move the guard's prefix to its job, or to a shell that runs its several jobs."""
+    text = script.text
+    removals = [
+        text.replace_range(word.start, following.start, "")
+        for word, following in pairwise((*call.before, call.program))
+        if not GUARD_SETTING.match(word.text)
+    ]
+    prefix = "".join(line.entry.line[edit.start : edit.end] for edit in removals)
+    program = jobs[0].words[0]
+    # A wrapper can start neither a builtin nor an assignment.
+    is_plain = not ASSIGNMENT.match(program.raw) and program.text not in ("exec", ".", "source")
+    if is_plain and all(command_name(job) in FILTERS for job in jobs[1:]):
+        return *removals, text.insert_after(program.start, prefix)
+    operator = AND_OPERATOR.match(text.text, (call.command, *call.arguments)[-1].end)
+    if not operator or script.quote or len(line.calls) > 1:
+        return ()
+    quotes = [index for index in range(operator.end(), call.end) if text.text[index] == "'"]
+    return (
+        *removals,
+        text.insert_after(operator.end(), f"{prefix}{line.interpreter} -c '"),
+        *(text.replace_range(index, index + 1, "'\\''") for index in quotes),
+        text.insert_after(call.end, "'"),
+    )
+
+
+def check_inverted_guard(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `leader is-leader || job` and `leader is-leader || echo standby; job`, which lack an exit."""
+    for line in crontab.calling:
+        for script in line.script.all_scripts() if line.script else ():
+            if not (pipelines := _from_inverted_guard(script)):
+                continue
+            text, start = script.text, pipelines[0].start
+            if last := next((each for each in pipelines[1:-1] if each.operator == ";"), None):
+                impact, remedy = "the command after the ; runs on every node", ""
+                edits = [text.insert_after(start + 2, " {"), text.insert_after(last.start, "; exit 0; }")]
+            else:
+                impact = "only the nodes that do not lead run the job"
+                remedy = "if that is intended, use ! leader is-leader && COMMAND; otherwise "
+                edits = [text.replace_range(start, start + 2, "&&")]
+            summary, number = "leader is-leader || keeps no command from the followers", line.entry.number
+            yield CrontabProblem(
+                WARNING, "crontab-guard-inverted", number, summary, impact, remedy, (*edits,)
+            )
+
+
+def _from_inverted_guard(script: ParsedShellLine) -> list[ShellPipeline]:
+    """Return the pipelines from `leader is-leader ||` on, if followers run all their jobs."""
+    for index, guard in enumerate(pipelines := script.tree.pipelines):
+        call = script.calls.get(id(guard.parts[-1]))
+        if call and call.name == "is-leader" and guard.operator == "||" and not guard.is_negated:
+            later = [each for each, _ in simple_commands(ShellCommandList(pipelines[index + 1 :]))]
+            # A test, as in `|| [ $? = 1 ] || alert`, shows that the line is meant for followers.
+            is_intended = not any(map(may_start_job, later)) or command_name(later[0]) in TESTS
+            return [] if is_intended or _leader_only_jobs(script) else pipelines[index:]
+    return []
+
+
+RULES = (check_guard_prefix, check_inverted_guard)
