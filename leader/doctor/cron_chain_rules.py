@@ -79,7 +79,7 @@ def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
 
 
 def _is_leader_keys(crontab: ParsedCrontab, line: CrontabLine) -> Iterator[JobKey]:
-    """Yield an `is-leader` line's generated name, its program, and any `LEADER_JOB`, which it ignores."""
+    """Yield an `is-leader` line's generated name, its program, and any `LEADER_JOB`."""
     call = next((call for _, call in line.calls if call.name == "is-leader"), None)
     if call is None or line.script is None or line.once_jobs:
         return
@@ -164,7 +164,7 @@ def _unknown_parents(
     children = {name: job for job in reversed(jobs) for name in job.settings.parents if name not in known}
     for name, job in sorted(children.items()):
         if name in unrecorded:
-            fault = "whose guard is-leader records no result"
+            fault = "whose guard is-leader records no exit code"
             remedy = f"in {unrecorded[name]}, replace that guard with: leader once {name} -- COMMAND"
         else:
             fault, similar = f"which is no job {searched}", get_close_matches(name, known - {job.key[0]}, 1)

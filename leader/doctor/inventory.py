@@ -101,11 +101,12 @@ def _not_reloaded(nodes: str, path: str) -> DoctorFinding:
 
 
 def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Report the first `is-leader` line in the own crontab of each user who is not in [jobs] users."""
+    """Report the first line that only asks in the own crontab of each user who is not in [jobs] users."""
     lines = [
         line
         for line in inventory["lines"]
-        if line["guard"] == CronGuardCommand.IS_LEADER and not _is_protected(line)
+        if line["guard"] == CronGuardCommand.IS_LEADER
+        and not (_is_protected(line) or line.get("is_claiming"))
     ]
     for user, line in sorted({line["user"]: line for line in reversed(lines)}.items()):
         yield DoctorFinding(

@@ -135,9 +135,9 @@ def _jobs(view: ClusterStatusView) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "agent-jobs",
-            f"{len(view.jobs)} jobs of `leader once` exist, and Redis stores the claims of only {MAX_JOBS}",
+            f"{len(view.jobs)} jobs exist, and Redis stores the claims of only {MAX_JOBS}",
             "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
-            "guard some of them by `leader is-leader`, or give them a cluster of their own",
+            "combine some of them, or give them a cluster of their own",
         )
 
 

@@ -88,5 +88,6 @@ def _describe_line(line: GuardedCrontabLine, now_ms: int) -> dict[str, object]:
         "time_zone": line.zone.name,
         "next_run_ms": line.next_run_ms(now_ms),
         "may_claim": line.may_claim,
+        "is_claiming": line.is_claiming,
         "predictable": line.is_predictable,
     }
