@@ -1,9 +1,9 @@
 """The crontab scanner process: `python -m leader.cli.scan [ROOT]`.
 
-It reads one line of JSON, a `CrontabScanSettings`, and writes three lines: the time of the last crontab
-change, the inventory and the versions of the files. The agent runs it as a child, or through
-`leader-scan.socket` with permission to read all crontabs. The request therefore names no file to read, and
-the reply contains no command text.
+It reads one line of JSON, a `CrontabScanSettings`, and writes four lines: the time of the last crontab
+change, the inventory, the versions of the files, and the paths at which cron calls `leader`. The agent runs
+it as a child, or through `leader-scan.socket` with permission to read all crontabs. The request therefore
+names no file to read, and the reply contains no job's command.
 
 Both travel on the socket at standard input, since a drop-in for all services may redirect standard output.
 """
@@ -26,6 +26,7 @@ from leader.jobs.crontab.dialects import OTHER, SYSTEMD
 from leader.jobs.crontab.host import local_host, may_claim_jobs
 from leader.jobs.crontab.scanner import CrontabScanner
 from leader.jobs.crontab.time_zones import machine_zone, zone_variable
+from leader.jobs.inventory.command_monitor import encode_commands
 from leader.jobs.inventory.version_reader import read_versions, scanned_versions
 from leader.jobs.inventory.wire import (
     MAX_INVENTORY_BYTES,
@@ -86,7 +87,7 @@ def scan(root: Path, request: CrontabScanSettings) -> str:
         return reply
     after = read_versions(root, host.cron, uses_localtime=not variable)
     versions = scanned_versions(before, after, {line.file for line in inventory.lines})
-    return f"{reply}\n{encode_versions(versions)}"
+    return f"{reply}\n{encode_versions(versions)}\n{encode_commands(scanner.commands)}"
 
 
 def size_share(inventory: CrontabInventory) -> float:

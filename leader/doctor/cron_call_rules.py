@@ -4,9 +4,12 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
+from leader.base.paths import choose_client_socket
 from leader.base.setting_commands import add_job_user_command, observe_election_advice
 from leader.base.shell_parser import ShellToken, SourceMappedText, TextEdit
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
+from leader.doctor.cron_variable_rules import SELECTS_SOCKET
+from leader.jobs.crontab.called_commands import direct_guards
 from leader.jobs.crontab.guard_coverage import IncompleteCrontabGuard
 from leader.jobs.crontab.guarded_lines import (
     COMMANDS,
@@ -21,6 +24,7 @@ from leader.jobs.crontab.guarded_lines import (
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 from leader.jobs.crontab.syntax import ONCE_SHELL
+from leader.model.inventory import SOCKET_DENIED
 
 SETTINGS_OF_COMPOUND = re.compile(
     r"(?:LEADER_\w+=[\w./-]+[ \t]+)*LEADER_\w+=[\w./-]+"
@@ -386,6 +390,19 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             yield CrontabProblem(CRITICAL, "crontab-user-refused", line.entry.number, summary, impact, remedy)
 
 
+def check_socket_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report users who cannot open the agent's socket, as under `[api] socket_mode = "0660"`."""
+    host = crontab.host
+    for line in crontab.guarded if host.socket else ():
+        user = line.entry.user or crontab.owner
+        socket = choose_client_socket(line.entry.settings if host.cron.supports_variables else {})
+        is_own_call = any(direct_guards(line)) and not SELECTS_SOCKET.search(line.entry.line)
+        if is_own_call and socket == host.socket and host.is_socket_denied(user, socket):
+            summary, impact = f"the user {user} cannot open {socket}", "so this node never starts the job"
+            remedy = "add the user to [api] group, or check [api] socket_mode and the socket's directory"
+            yield CrontabProblem(CRITICAL, SOCKET_DENIED, line.entry.number, summary, impact, remedy)
+
+
 RULES = (
     check_percent,
     check_syntax,
@@ -398,4 +415,5 @@ RULES = (
     check_guard_coverage,
     check_election,
     check_job_permission,
+    check_socket_permission,
 )

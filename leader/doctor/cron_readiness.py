@@ -10,7 +10,10 @@ from leader.model.cron_readiness import CronReadiness, cron_faults
 REMEDIES = {
     CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",
     CronReadiness.NO_DAEMON: "start cron on {node}",
-    CronReadiness.NO_COMMAND: "install leader again on {node}, and restart its agent",
+    CronReadiness.NO_COMMAND: (
+        "on {node}, restore the leader command that cron calls, and let the lines' users read its files; "
+        "after a new installation, restart the agent"
+    ),
     CronReadiness.SILENT: "on {node}, read cron's log, check for {causes}, and restart cron",
 }
 

@@ -27,7 +27,7 @@ class CronReadiness(StrEnum):
     NO_LINES = "no-lines"
     NO_DAEMON = "no-daemon"
     NO_COMMAND = "no-command"
-    """The agent's own `leader` command has been missing for `MAX_COMMAND_ABSENCE_MS`."""
+    """The `leader` command has been missing, or closed to a line's user, for `MAX_COMMAND_ABSENCE_MS`."""
     SILENT = "silent"
     """Cron did not call a job that this node is known to call together with another node."""
 

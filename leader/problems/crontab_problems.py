@@ -10,7 +10,14 @@ from leader.base.plurals import format_count, list_names
 from leader.base.setting_commands import observe_election_advice
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadiness
-from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN, USER_REFUSED, CrontabIssue
+from leader.model.inventory import (
+    NOT_RELOADED,
+    PERSONAL_UNGUARDED,
+    SHELL_OVERRIDDEN,
+    SOCKET_DENIED,
+    USER_REFUSED,
+    CrontabIssue,
+)
 from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
 from leader.model.runs import JobKey
 from leader.problems.kinds import ProblemKind, ProblemVariant
@@ -38,6 +45,7 @@ DESCRIPTIONS: Mapping[str, str] = {
     "crontab-not-reloaded": "cron may have overlooked a change, and needs a restart",
     "crontab-percent": "a bare % cuts a command short",
     "crontab-permissions": "cron ignores a crontab because of its owner or mode",
+    PERSONAL_UNGUARDED: "part of a line in a user's crontab is outside its guard",
     "crontab-refused": "a crontab line has an invalid setting",
     "crontab-same-job": "two different commands have the same job name and time",
     "crontab-schedule": "a crontab line has an invalid schedule",
@@ -46,6 +54,7 @@ DESCRIPTIONS: Mapping[str, str] = {
     "crontab-shell-unfit": "cron does not support SHELL= as a guard",
     "crontab-shell-unused": "a crontab's guard comes after all its jobs",
     "crontab-socket": "cron jobs look for the agent at the wrong socket",
+    SOCKET_DENIED: "a crontab line's user cannot open the agent's socket",
     "crontab-syntax": "a crontab line has a syntax error",
     "crontab-too-long": "a crontab or one of its lines is too long for cron",
     "crontab-unknown-command": "a crontab line calls an unknown leader command",
@@ -72,6 +81,7 @@ CONSEQUENCES: Mapping[str, str] = {
             "crontab-not-found",
             "crontab-shell",
             "crontab-socket",
+            SOCKET_DENIED,
             "crontab-syntax",
             "crontab-unknown-command",
             "crontab-user-extra",
@@ -83,6 +93,7 @@ CONSEQUENCES: Mapping[str, str] = {
         (
             "crontab-forced",
             "crontab-guard-ends",
+            PERSONAL_UNGUARDED,
             "crontab-shell-unfit",
             "crontab-shell-unused",
             SHELL_OVERRIDDEN,

@@ -13,6 +13,7 @@ from leader.jobs.crontab.acceptance import (
     malformed_lines,
     without_malformed,
 )
+from leader.jobs.crontab.called_commands import called_commands
 from leader.jobs.crontab.container.scheduler_file import scheduler_file
 from leader.jobs.crontab.crontab_file import (
     CrontabFile,
@@ -21,12 +22,14 @@ from leader.jobs.crontab.crontab_file import (
     load_crontab,
     read_crontab,
 )
+from leader.jobs.crontab.file_access import CalledCommand
 from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
 from leader.jobs.crontab.parser import CronHostEnvironment, ParsedCrontab
 from leader.model.inventory import (
     MAX_ISSUES,
+    PERSONAL_UNGUARDED,
     SHELL_OVERRIDDEN,
-    USER_REFUSED,
+    UNPRIVILEGED_FINDINGS,
     CrontabIssue,
     GuardedCrontabLine,
     IncompleteScanReason,
@@ -49,6 +52,7 @@ MALFORMED_CODES = (
     "crontab-user-unknown",
 )
 """The findings that explain why cron rejects a line."""
+HALF_GUARDED_CODES = ("crontab-guard-ends", "crontab-guard-not-joined")
 
 
 @immutable
@@ -70,6 +74,8 @@ class CrontabFileScan:
     """Whether cron accepts the file's name, owner and mode."""
     contents: frozenset[JobKey | str] = frozenset()
     """Its jobs, and the text of the lines that use leader but have no known job."""
+    commands: Sequence[CalledCommand] = ()
+    """How cron calls the guards of its protected lines."""
 
 
 @immutable
@@ -125,7 +131,12 @@ class CrontabFileScanner:
             return _as_ignored(scan, [*lines, *unguarded], malformed)
         refused = [each for line in crontab.guarded for each in refused_lines(crontab, line, self.zone)]
         unguarded = [line for line in unguarded if line.number not in malformed]
-        return replace(scan, refused_lines=refused[:MAX_ISSUES], unguarded_lines=unguarded)
+        return replace(
+            scan,
+            refused_lines=refused[:MAX_ISSUES],
+            unguarded_lines=unguarded,
+            commands=_protected_commands(crontab, scan.lines),
+        )
 
     def _unguarded_lines(
         self, crontab: ParsedCrontab, findings: Iterable[CrontabIssue]
@@ -164,12 +175,11 @@ class CrontabFileScanner:
         return [line for line in lines if line.election in self.elections], unresolved, of_other_agents
 
     def _findings(self, crontab: ParsedCrontab, content: bytes, skipped: set[int]) -> list[CrontabIssue]:
-        shows_all = is_privileged(crontab.name, self.host)
-        return [
-            CrontabIssue(code, crontab.name, number)
-            for number, code in self.critical_problems(crontab, content)
-            if number not in skipped and (shows_all or code == USER_REFUSED)
-        ][:MAX_ISSUES]
+        found = [each for each in self.critical_problems(crontab, content) if each[0] not in skipped]
+        if not is_privileged(crontab.name, self.host):
+            half_guarded = [(n, PERSONAL_UNGUARDED) for n, code in found if code in HALF_GUARDED_CODES]
+            found = [*half_guarded[:1], *(each for each in found if each[1] in UNPRIVILEGED_FINDINGS)]
+        return [CrontabIssue(code, crontab.name, number) for number, code in found[:MAX_ISSUES]]
 
     def _errors(self, name: str, code: IncompleteScanReason, numbers: Collection[int]) -> list[CrontabIssue]:
         """Return the error at the first of these lines, unless the file cannot hide a job."""
@@ -194,6 +204,12 @@ def _contents(crontab: ParsedCrontab, lines: Collection[GuardedCrontabLine]) -> 
     numbers.update(line.number for line in crontab.crontab.invalid)
     unknown = (texts[number - 1] for number in numbers - {line.number for line in jobs})
     return frozenset((*(line.job_key for line in jobs), *unknown))
+
+
+def _protected_commands(crontab: ParsedCrontab, lines: Iterable[GuardedCrontabLine]) -> list[CalledCommand]:
+    numbers = {line.number for line in lines if line.is_protected}
+    protected = (line for line in crontab.guarded if line.entry.number in numbers)
+    return list(dict.fromkeys(each for line in protected for each in called_commands(crontab, line)))
 
 
 def _as_ignored(

@@ -15,6 +15,7 @@ from pathlib import Path
 from leader.jobs.crontab.daemon import CronDaemonMonitor, busybox_spool_option
 from leader.jobs.crontab.detection import detect_cron, spool_names
 from leader.jobs.crontab.dialects import CronDialect
+from leader.jobs.crontab.file_access import user_credentials
 from leader.jobs.crontab.late_users import last_absence_ms, loaded_by_ms
 from leader.jobs.crontab.ownership import CRON_SPOOLS
 from leader.jobs.crontab.parser import CronHostEnvironment
@@ -31,6 +32,7 @@ def local_host() -> CronHostEnvironment:
         _running_cron(),
         resolve_call,
         resolve_line,
+        is_socket_denied=_is_socket_denied,
         sh_is_dash=sh_is_dash,
         is_late_user=_is_late_user,
     )
@@ -54,6 +56,10 @@ def _running_cron() -> CronDialect:
     if option is None:  # no daemon runs, so it is unknown which directory the next one reads
         return replace(cron, spools=CRON_SPOOLS)
     return replace(cron, spools=spool_names(Path("/"), option)) if option else cron
+
+
+def _is_socket_denied(user: str, socket: str) -> bool:
+    return user_credentials(user).is_denied(socket, os.W_OK)
 
 
 def _is_late_user(user: str, crontab: os.stat_result) -> bool:

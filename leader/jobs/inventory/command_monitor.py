@@ -1,22 +1,28 @@
-"""Notice when the `leader` command that started this agent disappears.
+"""Notice when cron can no longer run the `leader` command.
 
-The agent runs on from memory after its pip environment was moved or deleted. Its cron runs too, and has the
-same lines, but each of them now fails with "leader: not found". A `leader is-leader` line leaves no record,
-so nothing else would show that no job starts.
+The agent runs on from memory after its pip environment was moved, its link in cron's PATH was deleted, or an
+upgrade under umask 027 closed its files to the lines' users. Its cron runs too, and has the same lines, but
+each of them now fails with "not found" or "permission denied" before it reaches the agent.
 """
 
+import json
 import os
 import sys
 from collections.abc import Sequence
+from dataclasses import astuple
 
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS
+from leader.base.logs import log
 from leader.base.paths import may_exist
+from leader.jobs.crontab.file_access import CalledCommand, UserCredentials
 from leader.model.cron_readiness import MAX_COMMAND_ABSENCE_MS
 from leader.model.node_cron import MissingCommand
 
 LAUNCHER_SUFFIX = "-python"
 """The shell script `leader` continues in `leader-python`, which lies beside it."""
+MAX_COMMANDS, MAX_PATHS = 20, 32
+"""They limit the work of each check. A command with a longer PATH is not watched."""
 
 
 def installed_command_files() -> tuple[str, ...]:
@@ -27,20 +33,66 @@ def installed_command_files() -> tuple[str, ...]:
     return launcher.removesuffix(LAUNCHER_SUFFIX), launcher, sys.executable
 
 
+def encode_commands(commands: Sequence[CalledCommand]) -> str:
+    """Serialize the commands that the scanner has found, for the agent."""
+    return json.dumps([astuple(each) for each in commands if len(each.paths) <= MAX_PATHS][:MAX_COMMANDS])
+
+
+def decode_commands(text: str) -> tuple[CalledCommand, ...]:
+    """Parse the scanner's commands, or return none if they are malformed."""
+    try:
+        return tuple(
+            CalledCommand(tuple(map(str, paths)), UserCredentials(int(uid), tuple(map(int, gids))))
+            for paths, (uid, gids) in json.loads(text)
+        )
+    except (ValueError, TypeError):
+        return ()
+
+
 class CommandMonitor:
-    """Tracks for how long any of a command's files has been missing."""
+    """Tracks for how long one of the agent's own `files` has been missing, or a guard unusable for cron."""
 
     def __init__(self, files: Sequence[str]) -> None:
         self._files = files
+        self._was_found: dict[CalledCommand, bool] = {}
         self._last_seen_ms = clock.wall_ms()
         self._missing_since_ns: int | None = None
 
+    def watch(self, commands: Sequence[CalledCommand]) -> None:
+        """Replace the commands that cron calls with those of a new scan."""
+        self._was_found = {command: self._was_found.get(command, False) for command in commands}
+
     def check(self) -> MissingCommand | None:
-        """Look for the files now, and return None if all of them exist."""
-        if all(map(may_exist, self._files)):
+        """Look at the files now, and return None if cron can run the command."""
+        broken = [command for command in self._was_found if self._is_broken(command)]
+        if not broken and all(map(may_exist, self._files)):
             self._last_seen_ms, self._missing_since_ns = clock.wall_ms(), None
             return None
         if self._missing_since_ns is None:
             self._missing_since_ns = clock.now_ns()
+            for command in broken:
+                log.warning(
+                    "user %d cannot run the guard at %s", command.user.uid, " or ".join(command.paths)
+                )
         absence_ms = (clock.now_ns() - self._missing_since_ns) // MILLISECOND_NS
         return MissingCommand(self._last_seen_ms, is_overdue=absence_ms >= MAX_COMMAND_ABSENCE_MS)
+
+    def _is_broken(self, command: CalledCommand) -> bool:
+        found = list(filter(may_exist, command.paths))
+        if not found:
+            # A file that the agent has never seen may be hidden by its sandbox. Or one line has a typo, which
+            # is a finding of the scanner, and must not make the node unfit for all other lines.
+            return self._was_found[command]
+        self._was_found[command] = True
+        path = next((path for path in found if not command.user.is_denied(path, os.X_OK)), None)
+        if path is None:
+            return True
+        # The lines may call another installation than the agent's, whose permissions then do not matter.
+        if command.user.uid == 0 or not self._is_own(path):
+            return False
+        needed = (*self._files, __file__)  # this module stands for the package
+        return any(command.user.is_denied(file, os.R_OK | os.X_OK) for file in needed)
+
+    def _is_own(self, path: str) -> bool:
+        script = os.path.realpath(path).removesuffix("-once")
+        return script in map(os.path.realpath, self._files)

@@ -16,6 +16,8 @@ from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.python_command import python_command
 from leader.jobs.crontab.container.scheduler_file import has_scheduler_file
+from leader.jobs.crontab.file_access import CalledCommand
+from leader.jobs.inventory.command_monitor import decode_commands
 from leader.jobs.inventory.crontab_versions import CrontabVersions
 from leader.jobs.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
 from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
@@ -34,6 +36,7 @@ class CrontabScanResult:
     text: str
     changed_ms: int = 0
     versions: CrontabVersions = field(default_factory=CrontabVersions)
+    commands: tuple[CalledCommand, ...] = ()
 
 
 async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
@@ -90,9 +93,10 @@ async def _exchange(connection: socket.socket, request: CrontabScanSettings) -> 
         await loop.sock_sendall(connection, json.dumps(asdict(request)).encode() + b"\n")
         while len(reply) <= MAX_REPLY_BYTES and (chunk := await loop.sock_recv(connection, CHUNK_BYTES)):
             reply += chunk
-    changed_ms, text, versions_text, *_ = *reply.decode("ascii", errors="replace").split("\n", 3), "", ""
+    lines = reply.decode("ascii", errors="replace").split("\n", 4)
+    changed_ms, text, versions_text, commands_text, *_ = *lines, "", "", ""
     inventory = decode_inventory(text)
     versions = decode_versions(versions_text) if request.lists_versions else CrontabVersions()
     if inventory is None or versions is None or not changed_ms.isdecimal():
         raise OSError("the scanner returned no valid inventory")
-    return CrontabScanResult(inventory, text, int(changed_ms), versions)
+    return CrontabScanResult(inventory, text, int(changed_ms), versions, decode_commands(commands_text))
