@@ -28,7 +28,7 @@ from leader.cli import crontabs, scan
 from leader.election import lease_files, store
 from leader.guards import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
 from leader.jobs.catch_up import launcher
-from leader.jobs.crontab import daemon, host, isolation
+from leader.jobs.crontab import daemon, file_access, host, isolation
 from leader.jobs.crontab.dialects import DEBIAN
 from leader.jobs.crontab.execution import job_context, late_run, mail, pam
 from leader.jobs.inventory import command_monitor
@@ -115,6 +115,12 @@ class _CommandFiles:
 @replaces(command_monitor, "installed_command_files")
 def _installed_command_files():
     return _CommandFiles(current_process().machine)
+
+
+@replaces(file_access.UserCredentials, "is_denied")
+def _is_denied(*_arguments) -> bool:
+    """A machine's files are open to its users, although the test's directory is private."""
+    return False
 
 
 @replaces(daemon, "running_cron_jobs")
