@@ -7,13 +7,14 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.jobs.missed_runs.gaps import (
     LastKnownLeader,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,
     find_uncertain_runs,
 )
+
+from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.model.handover import due_windows
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus

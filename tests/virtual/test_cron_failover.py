@@ -238,7 +238,7 @@ def test_node_without_a_crontab_scan_is_no_successor(cluster):
 def test_only_priorities_count_in_an_election_without_cron_jobs(cluster):
     """Neither an unknown cron nor the own crontab of an unpermitted user makes the leader rank last."""
     a, b, _ = start_ranked(cluster, dict.fromkeys("abc", ""), unscanned="c")
-    b.write_user_crontab("nobody", "* * * * * leader is-leader && report\n")
+    b.write_crontab("* * * * * leader is-leader && report\n", "nobody")
     cluster.wait(seconds=10)
     a.cron.stop()
     a.output_of("leader step-down")

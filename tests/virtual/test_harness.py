@@ -27,6 +27,34 @@ def test_each_guard_starts_its_job_once_per_minute_on_the_leader(cluster):
     cluster.alerts.expect()
 
 
+@pytest.mark.parametrize(
+    ("user", "file", "user_column"),
+    [("root", "jobs", "root"), ("www-data", "jobs", "www-data"), ("nobody", "nobody", "")],
+)
+def test_plain_line_claims_as_its_user_and_runs_until_its_shell_exits(cluster, user, file, user_column):
+    """The last one is in a personal crontab. The call waits for the failover, which a question would not."""
+    cluster.job("report").duration_s = 20
+    cluster.start()
+    cluster.write_crontab(f"* * * * * {user_column} leader is-leader && report\n", file)
+    cluster.wait_until("01:56:58")
+    old, observer = cluster.leader(), cluster.followers()[0]
+    old.agent.kill()
+    cluster.wait_until("01:57:15")
+    first, second = cluster.job("report").starts
+    assert (first.node, second.node, second.process.user) == (old.name, cluster.leader().name, user)
+    assert " running " in observer.output_of("leader jobs")
+    cluster.wait_until("01:57:40")
+    assert " running " not in observer.output_of("leader jobs")
+
+
+def test_agent_refuses_a_job_of_an_unpermitted_user(cluster):
+    """So it sees the line's user, and not the test's."""
+    cluster.start(MINUTELY.replace("root", "www-data"), ["web1"])
+    cluster.wait_until("01:56:30")
+    assert cluster.job("sync").starts == []
+    assert "user www-data may not run jobs" in cluster.leader().cron.process.output
+
+
 def test_killed_agent_hands_nothing_over_so_failover_takes_a_lease(cluster):
     """Its last renewal was up to a third of the lease ago."""
     cluster.start()

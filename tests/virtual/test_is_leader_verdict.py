@@ -161,7 +161,7 @@ def test_status_and_doctor_name_all_losses_of_an_unpermitted_users_own_crontab(c
     """Both give the command that permits the user."""
     cluster.start(LINE, "a")
     (a,) = cluster.machines
-    a.write_user_crontab("nobody", "* * * * * leader is-leader && poll\n")
+    a.write_crontab("* * * * * leader is-leader && poll\n", "nobody")
     cluster.wait(seconds=15)
     for command in ("leader status", "leader doctor"):
         output = " ".join(a.run(command).output.split())

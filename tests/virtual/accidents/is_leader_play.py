@@ -30,7 +30,7 @@ from tests.virtual.accidents.violations import Rule, Violation
 
 CRONTAB = """\
 * * * * * {user} leader is-leader && poll
-0 * * * * {user} true && leader is-leader && cleanup
+0 * * * * {user} leader is-leader && cleanup
 """
 PERIOD_MINUTES = {"poll": 1, "cleanup": 60}
 """In the order of the lines."""

@@ -8,6 +8,7 @@ Read `cluster.py` and `machine.py` to write a test. The other files explain how 
 
     cron.py        a cron daemon with its own table, which shares no code with the scanner
     shell.py       the small shell that runs crontab lines
+    users.py       the users that a line can have
     alerts.py      the receiver of the real alert commands
     network.py     the Redis servers, their clock, and links that can be cut
     process.py     a blocking program on the event loop, which can be frozen or killed
@@ -18,6 +19,6 @@ Read `cluster.py` and `machine.py` to write a test. The other files explain how 
     patches.py     how they are installed
     mutants.py     a bug in the running product, to show that a story detects it
 
-Not covered: lease files, a command's own children, users' crontabs, TLS, DNS, and the loss of
+Not covered: lease files, a command's own children, file permissions, TLS, DNS, and the loss of
 unsynced writes. Hooks and alert commands are real processes, which take no virtual time.
 """

@@ -1,4 +1,4 @@
-"""A cron daemon that behaves like Debian's, for the files in /etc/cron.d.
+"""A cron daemon that behaves like Debian's, for the files in /etc/cron.d and users' own crontabs.
 
 It imports nothing of the product, and runs its own table rather than the files. So the tests notice where the
 agent's idea of cron is wrong. Source: cron(8) and crontab(5) of Debian's cron 3.0pl1-162.
@@ -9,10 +9,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from stat import S_IMODE
 from zoneinfo import ZoneInfo
 
 from tests.virtual.harness import shell
 from tests.virtual.harness.process import Process, current_process, sleep
+from tests.virtual.harness.users import UIDS
 
 MINUTE_NS = 60 * 10**9
 WAKE_S = 1.0
@@ -24,8 +26,8 @@ FIELD_PART = re.compile(r"(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?")
 FIELD_RANGES = (0, 59), (0, 23), (1, 31), (1, 12), (0, 7)
 MACROS = {"@hourly": "0 * * * *", "@daily": "0 0 * * *"}
 WRITABLE_BY_OTHERS = 0o022
-USERS = ("root", "nobody")
-"""All lines run as the test's user. So `nobody` suits only `is-leader`, which every user may call."""
+SYSTEM_DIRECTORY, SPOOL_DIRECTORY = "etc/cron.d", "var/spool/cron/crontabs"
+SPOOL_MODE = 0o600
 
 
 @dataclass(frozen=True)
@@ -34,6 +36,7 @@ class Entry:
 
     fields: tuple[str, ...]
     values: tuple[frozenset[int], ...]
+    user: str
     command: str
     variables: dict[str, str]
 
@@ -51,8 +54,8 @@ class Entry:
         return time.minute in minutes and time.hour in hours and time.month in months and is_day
 
 
-def parse_crontab(text: str) -> list[Entry]:
-    """Return the entries of a system crontab, or raise ValueError."""
+def parse_crontab(text: str, owner: str = "") -> list[Entry]:
+    """Return the entries of a system crontab, or of its owner's own one, or raise ValueError."""
     entries, variables = [], {"SHELL": "/bin/sh"}
     *lines, rest = text.split("\n")
     if rest:
@@ -62,11 +65,12 @@ def parse_crontab(text: str) -> list[Entry]:
             variables = variables | {setting[1]: setting[2].strip("\"'")}
         elif line and not line.startswith("#"):
             first, others = line.split(maxsplit=1)
-            *fields, user, command = f"{MACROS.get(first, first)} {others}".split(maxsplit=6)
+            *fields, command = f"{MACROS.get(first, first)} {others}".split(maxsplit=5)
+            user, command = (owner, command) if owner else command.split(maxsplit=1)
             values = tuple(_parse_field(*pair) for pair in zip(fields, FIELD_RANGES, strict=True))
-            if user not in USERS:
+            if user not in UIDS:
                 raise ValueError(f"there is no user {user}")
-            entries.append(Entry(tuple(fields), values, command, variables))
+            entries.append(Entry(tuple(fields), values, user, command, variables))
     return entries
 
 
@@ -92,7 +96,7 @@ class Cron:
         self.jobs: list[Process] = []
         """The shell of each line that was running at the latest minute, or has started in it."""
         self._machine = machine
-        self._table: dict[str, tuple[int, list[Entry]]] = {}
+        self._table: dict[Path, tuple[int, list[Entry]]] = {}
         """The mtime and entries of each loaded file."""
 
     @property
@@ -103,9 +107,9 @@ class Cron:
     def is_hung(self) -> bool:
         return self.is_running and self.process.is_suspended
 
-    def entries(self, file: str) -> list[Entry]:
-        """Return what a working daemon would run of a file in the next minute."""
-        return self._read_table().get(file, (0, []))[1]
+    def entries(self, name: str) -> list[Entry]:
+        """Return what a working daemon would run of a crontab in the next minute."""
+        return self._read_table().get(self._machine.crontab_path(name), (0, []))[1]
 
     def start(self) -> None:
         assert not self.is_running
@@ -130,6 +134,7 @@ class Cron:
 
     def _run(self) -> None:
         machine = self._machine
+        current_process().argv = [shell.CRON_PROGRAM]
         self._table = self._read_table()
         now = last = self._local_minute()
         while True:
@@ -141,7 +146,9 @@ class Cron:
             for entry in self._due_entries(last, now):
                 command = [entry.variables["SHELL"], "-c", entry.command]
                 environment = machine.environment | entry.variables
-                self.jobs.append(current_process().spawn(partial(shell.run, command), environment))
+                job = current_process().spawn(partial(shell.run, command), environment)
+                job.user, job.group = entry.user, job.pid
+                self.jobs.append(job)
             # After a small step back, the fixed times until `last` have already run.
             last = now if last - now > MAX_JUMP_MINUTES else max(last, now)
 
@@ -162,19 +169,24 @@ class Cron:
             *(entry for entry, minute in made_up if entry.has_fixed_time and entry.is_due(minute)),
         ]
 
-    def _read_table(self) -> dict[str, tuple[int, list[Entry]]]:
+    def _read_table(self) -> dict[Path, tuple[int, list[Entry]]]:
         """Return the table after reading the files whose mtime has changed."""
-        files = sorted((self._machine.root / "etc/cron.d").iterdir())
-        return {file.name: self._load_file(file) for file in files if FILE_NAME.fullmatch(file.name)}
+        root = self._machine.root
+        system = (file for file in (root / SYSTEM_DIRECTORY).iterdir() if FILE_NAME.fullmatch(file.name))
+        personal = (file for file in (root / SPOOL_DIRECTORY).iterdir() if file.name in UIDS)
+        return {
+            **{file: self._load_file(file, "") for file in sorted(system)},
+            **{file: self._load_file(file, file.name) for file in sorted(personal)},
+        }
 
-    def _load_file(self, file: Path) -> tuple[int, list[Entry]]:
+    def _load_file(self, file: Path, owner: str) -> tuple[int, list[Entry]]:
         status = file.stat()
-        if status.st_mode & WRITABLE_BY_OTHERS:
+        if S_IMODE(status.st_mode) != SPOOL_MODE if owner else status.st_mode & WRITABLE_BY_OTHERS:
             return 0, []
-        mtime_s, loaded = int(status.st_mtime), self._table.get(file.name)
+        mtime_s, loaded = int(status.st_mtime), self._table.get(file)
         if loaded and loaded[0] == mtime_s:
             return loaded
         try:
-            return mtime_s, parse_crontab(file.read_text())
+            return mtime_s, parse_crontab(file.read_text(), owner)
         except ValueError:
             return mtime_s, []  # one error costs the whole file

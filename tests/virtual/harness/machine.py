@@ -10,19 +10,22 @@ import shutil
 import signal
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 from leader.api.transport import send_request
 from leader.base.clock import now_ns
 from leader.base.durations import MINUTE_NS, SECOND_NS
 from tests.support.node import Settings
 from tests.virtual.harness import shell
-from tests.virtual.harness.cron import Cron
+from tests.virtual.harness.cron import SPOOL_DIRECTORY, SPOOL_MODE, SYSTEM_DIRECTORY, Cron
 from tests.virtual.harness.network import RedisServer
 from tests.virtual.harness.process import Process
+from tests.virtual.harness.users import UIDS
 
 LAUNCHER_CRONTAB = "* * * * * root leader job catch-up\n"
 INITIAL_UPTIME_NS = 60 * MINUTE_NS
 """Some alerts are held back after a boot."""
+INSTALLATION_AGE_NS = 30 * 24 * 60 * MINUTE_NS
 
 
 class Machine:
@@ -54,8 +57,9 @@ class Machine:
         self._booted_ns = self.loop.now_ns - INITIAL_UPTIME_NS
         self._clock_offset_ns = 0
         self._cut_servers: set[RedisServer] = set()
-        for directory in ("etc/cron.d", "run", "var/lib"):
+        for directory in (SYSTEM_DIRECTORY, SPOOL_DIRECTORY, "run", "var/lib"):
             (self.root / directory).mkdir(parents=True)
+        self._set_times(self.root / SPOOL_DIRECTORY, at_ns=self.wall_ns() - INSTALLATION_AGE_NS)
         self.configure(settings)
 
     def __repr__(self) -> str:
@@ -179,23 +183,21 @@ class Machine:
 
     # Crontabs.
 
-    def write_crontab(self, text: str, name: str = "jobs", *, mode: int = 0o644, keep_mtime=False) -> None:
-        """Replace /etc/cron.d/NAME. With `keep_mtime`, cron overlooks the change and keeps its old table."""
-        path = f"etc/cron.d/{name}"
-        self.write_file(path, text, mode, (self.root / path).stat().st_mtime_ns if keep_mtime else None)
+    def crontab_path(self, name: str = "jobs") -> Path:
+        """Return where a crontab is: in /etc/cron.d, unless its name is that of a user."""
+        return self.root / (SPOOL_DIRECTORY if name in UIDS else SYSTEM_DIRECTORY) / name
 
-    def write_user_crontab(self, user: str, text: str) -> None:
-        """Install a user's own crontab. The agent scans it, but the virtual cron does not run it."""
-        path = f"var/spool/cron/crontabs/{user}"
-        (self.root / path).parent.mkdir(parents=True, exist_ok=True)
-        self.write_file(path, text, 0o600)
+    def write_crontab(self, text: str, name: str = "jobs", *, mode: int = 0, keep_mtime=False) -> None:
+        """Replace a crontab. With `keep_mtime`, cron overlooks the change and keeps its old table."""
+        path, mode = self.crontab_path(name), mode or (SPOOL_MODE if name in UIDS else 0o644)
+        self.write_file(path, text, mode, path.stat().st_mtime_ns if keep_mtime else None)
 
     def remove_crontab(self, name: str = "jobs") -> None:
-        path = self.root / "etc/cron.d" / name
+        path = self.crontab_path(name)
         self._remove_file(path)
         self._set_times(path.parent)
 
-    def write_file(self, name: str, text: str, mode: int = 0o644, mtime_ns: int | None = None) -> None:
+    def write_file(self, name: str | Path, text: str, mode: int = 0o644, mtime_ns: int | None = None) -> None:
         """Replace a file, and give it and its directory the machine's time."""
         path = self.root / name
         self._remove_file(path)
@@ -211,10 +213,11 @@ class Machine:
             del self.ctimes_ns[status.st_dev, status.st_ino]
             path.unlink()
 
-    def _set_times(self, path, mtime_ns: int | None = None) -> None:
-        os.utime(path, ns=(mtime_ns or self.wall_ns(),) * 2)
+    def _set_times(self, path, mtime_ns: int | None = None, at_ns: int | None = None) -> None:
+        at_ns = at_ns or self.wall_ns()
+        os.utime(path, ns=(mtime_ns or at_ns,) * 2)
         status = path.stat()
-        self.ctimes_ns[status.st_dev, status.st_ino] = self.wall_ns()
+        self.ctimes_ns[status.st_dev, status.st_ino] = at_ns
 
     # Clocks.
 

@@ -7,8 +7,10 @@ connection goes to the server's Unix socket.
 import asyncio
 import errno
 import fcntl
+import itertools
 import os
 import socket
+import struct
 import termios
 from contextlib import suppress
 from socket import socket as real_socket
@@ -16,12 +18,16 @@ from socket import socket as real_socket
 from tests.support.redis_servers import RedisServers
 from tests.virtual.harness.loop import CURRENT_PROCESS
 from tests.virtual.harness.process import wait_readable
+from tests.virtual.harness.users import UIDS
 
 PORT = 7380
 TIME_COMMAND = ("HMGET", "virtual-clock", "s", "us")
 """What agents and scripts send instead of TIME. Its reply has the same form."""
 LARGE_REPLY_BYTES = 16_384
 """A server may write a larger reply in several parts."""
+SO_PEERGROUPS = 59
+CLIENT_ADDRESS_PREFIX = b"\0virtual-client "
+_client_numbers = itertools.count()
 
 
 class RedisServer:
@@ -120,7 +126,21 @@ class VirtualSocket(real_socket):
 
     def connect(self, address) -> None:
         assert self.family == socket.AF_UNIX, f"{address} is outside the virtual network"
+        if self._process and not self.getsockname():
+            # The kernel knows only the one real process. So the client's address names the virtual one.
+            numbers = os.getpid(), next(_client_numbers), self._process.pid
+            self.bind(CLIENT_ADDRESS_PREFIX + b"%d %d %d" % numbers)
         super().connect(address)
+
+    def getsockopt(self, level, option, *arguments):
+        """Give a server the credentials of the virtual client, also if that has ended meanwhile."""
+        if level == socket.SOL_SOCKET and option in (socket.SO_PEERCRED, SO_PEERGROUPS):
+            address = self.getpeername()
+            if isinstance(address, bytes) and address.startswith(CLIENT_ADDRESS_PREFIX):
+                client = self._process.loop.processes[int(address.split()[-1])]
+                uid = gid = UIDS[client.user]
+                return struct.pack("iII", client.pid, uid, gid) if option == socket.SO_PEERCRED else b""
+        return super().getsockopt(level, option, *arguments)
 
     async def connect_to_server(self, address: tuple[str, int]) -> None:
         """Connect to the Unix socket of the server that has this address."""

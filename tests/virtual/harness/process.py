@@ -28,6 +28,9 @@ class Process:
         self.machine, self.loop, self.parent = machine, machine.loop, parent
         self.pid = FIRST_PID + len(self.loop.processes)
         self.loop.processes[self.pid] = self
+        self.user = parent.user if parent else "root"
+        self.group = parent.group if parent else self.pid
+        """The ID of its process group."""
         self.environment = dict(environment)
         self.stdout = parent.stdout if parent else io.StringIO()
         self.stderr = parent.stderr if parent else io.StringIO()
@@ -46,6 +49,9 @@ class Process:
         """The inode of each file that it has locked, by descriptor."""
         self.databases = []
         """Its SQLite connections, whose locks must end with it."""
+        self.pidfds: set[int] = set()
+        """The descriptors with which it watches other processes."""
+        self._exit_pipes: list[int] = []
         self._unfinished_tasks = []
         self._handlers, self._pending_signals = {}, []
         self._context = contextvars.Context()
@@ -70,6 +76,8 @@ class Process:
         self.ended.set()
         for connection in self.databases:
             connection.close()
+        while self._exit_pipes:
+            os.close(self._exit_pipes.pop())
 
     @property
     def is_running(self) -> bool:
@@ -81,6 +89,23 @@ class Process:
 
     def descends_from(self, other: "Process") -> bool:
         return self.parent is not None and (self.parent is other or self.parent.descends_from(other))
+
+    @property
+    def start_uptime_ns(self) -> int:
+        """The machine's uptime at its start."""
+        return self.machine.uptime_ns() - (self.loop.now_ns - self.started_ns)
+
+    def find(self, pid: int) -> "Process | None":
+        """Return the running process with this ID on the same machine, as /proc would show it."""
+        other = self.loop.processes.get(pid)
+        return other if other and other.machine is self.machine and other.is_running else None
+
+    def open_pidfd(self, other: "Process") -> int:
+        """Return a descriptor that becomes readable when another process ends."""
+        reader, writer = os.pipe()
+        self.pidfds.add(reader)
+        other._exit_pipes.append(writer)
+        return reader
 
     def spawn(self, program: Callable[[], object], environment=None) -> "Process":
         """Start a child that shares this process's output."""
@@ -158,6 +183,8 @@ class Process:
         """Free everything at the end of a test, after the tasks were cancelled."""
         for sock in list(self.sockets):
             sock.close()
+        while self.pidfds:
+            os.close(self.pidfds.pop())
         self._unfinished_tasks.clear()
         self._handlers.clear()
 

@@ -12,11 +12,13 @@ import sys
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
+from pathlib import Path
 
 from leader.base.clock import utc_iso
+from leader.base.paths import CRON_CALL_VARIABLE, LINES_SUFFIX
 from leader.cli.main import main as command_line
 from leader.fastpath import is_leader
-from leader.guards import crontab_shell, once
+from leader.guards import crontab_shell, line_claim, once
 from leader.guards import run as leader_run
 from tests.virtual.harness.process import Process, current_process, sleep, wait_for_any
 
@@ -24,6 +26,8 @@ PYTHON_START_S, GUARD_START_S = 0.3, 0.03
 """About how long the programs take to load."""
 ASSIGNMENT = re.compile(r"\w+=")
 OPERATORS = ("&&", "||", ";")
+ELECTION_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
+CRON_PROGRAM = "/usr/sbin/cron"
 
 
 @dataclass(frozen=True)
@@ -112,7 +116,7 @@ def run(argv) -> int:  # noqa: C901, PLR0911 - one for each program
             sleep(GUARD_START_S)
             return crontab_shell.main(arguments)
         case ["leader", "is-leader", *arguments]:
-            return is_leader(arguments)
+            return _run_is_leader(arguments)
         case ["leader", "once", *arguments]:
             sleep(GUARD_START_S)
             return once.main(arguments)
@@ -129,6 +133,31 @@ def run(argv) -> int:  # noqa: C901, PLR0911 - one for each program
         case [name, *_]:
             return _run_job(name)
     raise AssertionError(argv)
+
+
+def _run_is_leader(arguments: list[str]) -> int:
+    """Do what `packaging/bin/leader` and `leader/__main__.py` do on a machine without lease files."""
+    process = current_process()
+    is_plain = len(arguments) <= 1 and all(map(ELECTION_NAME.fullmatch, arguments))
+    line_list = Path(f"{process.machine.socket}{LINES_SUFFIX}")
+    if is_plain and _is_called_by_cron(process) and line_list.exists() and line_list.stat().st_size:
+        process.environment[CRON_CALL_VARIABLE] = "0"
+        sleep(GUARD_START_S)
+        if (code := line_claim.main(arguments)) is not None:
+            return code
+    return is_leader(arguments)
+
+
+def _is_called_by_cron(process: Process) -> bool:
+    """Return whether the parent is the shell of an `is-leader` line, or a shell that this one has started."""
+    ancestor = process.parent
+    if not (ancestor and re.search("sh-c.*is-leader", "".join(ancestor.argv))):
+        return False
+    shell_name = Path(ancestor.argv[0]).name
+    while ancestor and ancestor.argv and Path(ancestor.argv[0]).name == shell_name:
+        ancestor = ancestor.parent
+    # Cron forks a copy of itself for each job, which outlives the daemon.
+    return ancestor is not None and ancestor.argv == [CRON_PROGRAM]
 
 
 def _run_line(line: str) -> int:

@@ -10,8 +10,10 @@ import hashlib
 import io
 import json
 import os
+import re
 import signal
 import socket
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -26,7 +28,16 @@ from leader.base import clock, files, logs, open_file_limit, paths
 from leader.base.durations import MILLISECOND_NS, SECOND_MS
 from leader.cli import crontabs, scan
 from leader.election import lease_files, store
-from leader.guards import claimed_run, foreground, output_log, output_relay, signal_pipe, start, supervisor
+from leader.guards import (
+    claimed_run,
+    foreground,
+    line_claim,
+    output_log,
+    output_relay,
+    signal_pipe,
+    start,
+    supervisor,
+)
 from leader.jobs.catch_up import launcher
 from leader.jobs.crontab import daemon, file_access, host, isolation
 from leader.jobs.crontab.dialects import DEBIAN
@@ -98,7 +109,7 @@ def _is_cron_running(monitor: daemon.CronDaemonMonitor) -> bool:
     if machine.cron.is_running:
         cron, now_ms = machine.cron.process, clock.wall_ms()
         age_ms = (machine.loop.now_ns - cron.started_ns) // MILLISECOND_NS
-        monitor.daemon = CronDaemonObservation(cron.pid, now_ms - age_ms, now_ms, start_ticks=cron.pid)
+        monitor.daemon = CronDaemonObservation(cron.pid, now_ms - age_ms, now_ms, _start_ticks(cron))
     return machine.cron.is_running
 
 
@@ -124,18 +135,44 @@ def _is_denied(*_arguments) -> bool:
 
 
 @replaces(daemon, "running_cron_jobs")
-def _running_cron_jobs(except_pid: int = 0) -> list[daemon.CronJobProcess]:  # noqa: ARG001 - it is pytest's
+def _running_cron_jobs(except_pid: int = 0) -> list[daemon.CronJobProcess]:
     """The virtual shell never replaces itself with the job, like dash."""
     machine = current_process().machine
     children = {it.parent: (it.pid, it.argv[0]) for it in reversed(machine.processes) if it.argv}
-    booted_ns = machine.loop.now_ns - machine.uptime_ns()
+    excluded = set(_process_and_ancestors(except_pid))
     return [
         daemon.CronJobProcess(
-            job.pid, "sh", "root", tuple(job.argv), job.started_ns - booted_ns, children.get(job)
+            job.pid, "sh", job.user, tuple(job.argv), _start_ticks(job) * daemon.TICK_NS, children.get(job)
         )
         for job in machine.cron.jobs
-        if job.is_running
+        if job.is_running and job.pid not in excluded
     ]
+
+
+@replaces(daemon, "process_start_time")
+def _process_start_time(pid: int) -> bytes:
+    process = current_process().find(pid)
+    return b"%d" % _start_ticks(process) if process else b""
+
+
+def _start_ticks(process) -> int:
+    return process.start_uptime_ns // daemon.TICK_NS
+
+
+@replaces(daemon, "process_and_ancestors")
+def _process_and_ancestors(pid: int) -> Iterator[int]:
+    process = current_process().find(pid)
+    while process and process.is_running:
+        yield process.pid
+        process = process.parent
+
+
+@replaces(line_claim, "read_file")
+def _read_file(path: str) -> bytes:
+    if match := re.fullmatch(r"/proc/(\d+)/cmdline", path):
+        process = current_process().find(int(match[1]))
+        return b"".join(word.encode() + b"\0" for word in process.argv) if process else b""
+    return _read_file.original(path)
 
 
 @replaces(files, "open_regular_file")

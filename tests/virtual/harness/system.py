@@ -1,11 +1,13 @@
 """The standard library as a virtual process sees it: its own clocks, environment, output and threads."""
 
 import asyncio
+import errno
 import fcntl
 import io
 import logging
 import os
 import posix
+import pwd
 import queue
 import random
 import shutil
@@ -29,6 +31,7 @@ from leader.guards import output_log
 from tests.virtual.harness.network import VirtualSocket
 from tests.virtual.harness.patches import replace, replaces
 from tests.virtual.harness.process import block_on, current_process, sleep
+from tests.virtual.harness.users import UIDS, UNPRIVILEGED_ACCOUNTS
 
 TIME_VARIABLE = "VIRTUAL_TIME_NS"
 """Tells a real subprocess the time."""
@@ -174,8 +177,9 @@ def _control_file(descriptor: int, command: int, *arguments):
 
 @replaces(os, "close")
 def _close(descriptor: int) -> None:
-    """Forget a lock, because another process may get the descriptor's number for the same file."""
+    """Forget a lock or a pidfd, because another process may get the descriptor's number."""
     current_process().locks.pop(descriptor, None)
+    current_process().pidfds.discard(descriptor)
     _close.original(descriptor)
 
 
@@ -210,11 +214,47 @@ def _run_event_loop(coroutine):
     return block_on(run())
 
 
+# Users.
+
+replaces(os, "getuid")(lambda: UIDS[current_process().user])
+
+
+@replaces(pwd, "getpwuid")
+def _account_by_uid(uid: int) -> pwd.struct_passwd:
+    return next((it for it in UNPRIVILEGED_ACCOUNTS if it.pw_uid == uid), None) or _account_by_uid.original(
+        uid
+    )
+
+
+@replaces(pwd, "getpwnam")
+def _account_by_name(name: str) -> pwd.struct_passwd:
+    account = next((it for it in UNPRIVILEGED_ACCOUNTS if it.pw_name == name), None)
+    return account or _account_by_name.original(name)
+
+
 # Processes and signals. None of these calls may reach the real process.
 
 replaces(psutil, "pids")(lambda: ())
-replaces(os, "getuid")(lambda: 0)
 replaces(signal, "signal")(lambda _number, _handler: signal.SIG_DFL)
+
+
+@replaces(os, "getppid")
+def _parent_pid() -> int:
+    """A process that the test has started has the real parent. An orphan's parent is init."""
+    parent = current_process().parent
+    if parent is None:
+        return _parent_pid.original()
+    return parent.pid if parent.is_running else 1
+
+
+def _running_process(pid: int):
+    if process := current_process().find(pid):
+        return process
+    raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
+
+
+replaces(os, "getpgid")(lambda pid: _running_process(pid).group)
+replaces(os, "pidfd_open")(lambda pid: current_process().open_pidfd(_running_process(pid)))
 
 
 @replaces(os, "kill")
