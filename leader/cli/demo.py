@@ -20,7 +20,7 @@ from leader.admin.demo.stage import DemoCluster, elapsed_ms
 from leader.base import clock
 from leader.base.durations import SECOND_MS
 from leader.cli.output import show
-from leader.display.demo import GUARD_NOTE, guard_table, render_frame, result_table
+from leader.display.demo import GUARD_NOTE, render_frame, result_table, totals_table
 from leader.display.formatting import cell
 from leader.display.table import StyledText
 from leader.errors import UsageError
@@ -40,7 +40,7 @@ SecondsOption = Annotated[
 def demo(story: StoryOption = False, seconds: SecondsOption = "0") -> None:
     """Start five Redis servers and three agents here, run jobs, and let servers and agents fail.
 
-    It counts the runs that each guard starts, loses or repeats. On a terminal it runs live until Ctrl-C; in a
+    It counts the runs that are started, lost or repeated. On a terminal it runs live until Ctrl-C; in a
     pipe, or with --story, it runs once in about 40 s. It exits 0, or 1 if a check failed.
     """
     as_story, duration_s = story or not sys.stdout.isatty(), parse_seconds(seconds)
@@ -115,11 +115,8 @@ def run_story() -> bool:
         sys.stdout.flush()
 
     with running_cluster(log) as cluster:
-        show(
-            cell("Three nodes, five Redis servers, a lease of 2 s. Every second, each node starts two jobs:")
-        )
-        show(cell("    job                        below SHELL=/usr/bin/leader-once"))
-        show(cell("    leader is-leader && job"))
+        show(cell("Three nodes, five Redis servers, a lease of 2 s."))
+        show(cell("Every second, the same job is due on each node. It must run on only one."))
         outcome = DemoResults()
         for number, chapter in enumerate(STORY, 1):
             show_title(number, chapter)
@@ -138,7 +135,7 @@ def show_results(cluster: DemoCluster, outcome: DemoResults) -> bool:
     totals = cluster.crontab.totals()
     lines = result_rows(outcome, totals)
     show(StyledText(""), result_table(lines))
-    show(StyledText(""), guard_table(totals), cell(GUARD_NOTE))
+    show(StyledText(""), totals_table(totals), cell(GUARD_NOTE))
     for title, reason in outcome.failures:
         show(cell(f"failed: {title}: {reason}", "bold red"))
     return all(line.passed for line in lines)

@@ -1,6 +1,6 @@
 """The result table and live display of `leader demo`, built from plain values without I/O."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from rich.console import Group
 from rich.table import Table as RichTable
@@ -16,8 +16,8 @@ COLOURS = ("cyan", "magenta", "yellow")
 GOOD, BAD = "bold green", "bold red"
 BAR_WIDTH = 20
 MAX_SHOWN_EVENTS = 5
-COUNT_TITLES = ("DUE", "RAN ONCE", "WAITING", "LOST", "TWICE")
-GUARD_NOTE = "While no node leads, leader-once waits for a leader, and is-leader loses the run."
+COUNT_TITLES = ("RUNS DUE", "RAN ONCE", "WAITING", "LOST", "TWICE")
+GUARD_NOTE = "These jobs use leader-once. Under cron, `leader is-leader &&` claims runs too."
 
 
 @immutable
@@ -45,17 +45,16 @@ class DemoNodeRow:
 
 @immutable
 class DemoTick:
-    """One scheduled run under one guard: the nodes that ran it, and whether a call is still active."""
+    """One scheduled run: the nodes that ran it, and whether a call is still active."""
 
     nodes: Sequence[str]
     has_active_call: bool = False
 
 
 @immutable
-class DemoGuardRow:
-    """The number of scheduled runs under one guard, in total and by outcome."""
+class DemoRunTotals:
+    """The number of scheduled runs, in total and by outcome."""
 
-    guard: str
     due: int
     ran_once: int
     waiting: int
@@ -79,17 +78,14 @@ class DemoRedisServerState:
 
 @immutable
 class DemoDisplayFrame:
-    """The data for one frame of the demo's live display.
-
-    `recent` has the latest scheduled runs of each guard.
-    """
+    """The data for one frame of the demo's live display. `recent` has the latest scheduled runs."""
 
     headline: str
     lease_ms: int
     nodes: Sequence[DemoNodeRow]
     instances: Sequence[DemoRedisServerState]
-    totals: Sequence[DemoGuardRow]
-    recent: Mapping[str, Sequence[DemoTick]]
+    totals: DemoRunTotals
+    recent: Sequence[DemoTick]
     chapter: str
     events: Sequence[str]
 
@@ -112,11 +108,10 @@ def result_table(lines: Iterable[DemoResultRow]) -> TableData:
     return table
 
 
-def guard_table(totals: Iterable[DemoGuardRow]) -> TableData:
-    """Build the final table of each guard's runs."""
-    table = TableData(*(TableColumn(title) for title in ("GUARD", *COUNT_TITLES)))
-    for row in totals:
-        table.add_row(*(formatting.cell(text) for text in (row.guard, *row.counts)))
+def totals_table(totals: DemoRunTotals) -> TableData:
+    """Build the final table of the scheduled runs."""
+    table = TableData(*map(TableColumn, COUNT_TITLES))
+    table.add_row(*map(formatting.cell, totals.counts))
     return table
 
 
@@ -129,7 +124,7 @@ def render_frame(view: DemoDisplayFrame) -> Group:
         Text(""),
         _instance_table(view),
         Text(""),
-        _live_guard_table(view),
+        _live_totals_table(view),
         Text("A run is due every second. 1 to 3: the node that ran it; ~ waiting; x lost", style="dim"),
         Text(GUARD_NOTE, style="dim"),
         Text(""),
@@ -173,12 +168,11 @@ def _instance_table(view: DemoDisplayFrame) -> RichTable:
     return table
 
 
-def _live_guard_table(view: DemoDisplayFrame) -> RichTable:
-    table = borderless_table("GUARD", *COUNT_TITLES, "LATEST RUNS")
+def _live_totals_table(view: DemoDisplayFrame) -> RichTable:
+    table = borderless_table(*COUNT_TITLES, "LATEST RUNS")
     names = [node.name for node in view.nodes]
-    for row in view.totals:
-        marks = Text.assemble(*(_tick_mark(tick, names) for tick in view.recent[row.guard]))
-        table.add_row(cell(row.guard), *map(cell, row.counts), marks)
+    marks = Text.assemble(*(_tick_mark(tick, names) for tick in view.recent))
+    table.add_row(*map(cell, view.totals.counts), marks)
     return table
 
 

@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from leader.admin.demo.chapters import ORDINARY_TICKS
-from leader.admin.demo.crontab import GUARDS, ONCE
+from leader.display.demo import GUARD_NOTE
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT
 from tests.support.polling import until
@@ -95,19 +95,19 @@ def test_piped_demo_completes_all_chapters_and_cleans_up(directory: Path) -> Non
         told, _ = process.communicate(timeout=160)
     assert process.returncode == 0, told
     assert re.findall(r"^(\d)\. ", told, re.MULTILINE) == [str(n) for n in range(1, CHAPTERS + 1)]
-    rows, guards = table_rows(told, "MEASURED"), table_rows(told, "GUARD")
+    rows = table_rows(told, "MEASURED")
     assert rows.keys() >= TIMES
     assert all(row[-1] == "ok" for row in rows.values()), told
     assert all(re.fullmatch(r"\d+ ms|\d+\.\d\d s", rows[what][0]) for what in TIMES)
     assert rows["runs started twice"][0] == "0"
     assert "attempt 3 succeeded" in told
     # A slow tick delays the next one, so only the ticks that the chapters wait for are certain.
-    for guard in GUARDS:
-        due, ran_once, waiting, lost, twice = map(int, guards[guard])
-        assert (due, twice) == (ran_once + waiting + lost, 0), told
-        assert ran_once > ORDINARY_TICKS
-        # The loss of the majority spans at least one tick, which `is-leader` cannot wait out.
-        assert lost > 0 or guard == ONCE, told
+    counts = told.partition("\nRUNS DUE ")[2].splitlines()[1]
+    due, ran_once, waiting, lost, twice = map(int, counts.split())
+    assert (due, twice) == (ran_once + waiting + lost, 0), told
+    assert ran_once > ORDINARY_TICKS
+    # Outside cron, `is-leader` only asks. Its losses would say nothing about a crontab line.
+    assert [line for line in told.splitlines() if "is-leader" in line] == [GUARD_NOTE]
     assert "\x1b" not in told
     wait_until_all_are_gone(directory)
     assert list(directory.iterdir()) == []

@@ -7,7 +7,7 @@ The two chapters on losing the majority do so only as a pair.
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from leader.admin.demo.crontab import FAILING_ATTEMPTS, GUARDS, ONCE, RETRIED_LINE
+from leader.admin.demo.crontab import FAILING_ATTEMPTS, RETRIED_LINE
 from leader.admin.demo.stage import (
     EMPTIED,
     FINE_POLL_S,
@@ -120,16 +120,9 @@ def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 
 
 def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Send SIGTERM to the leader's agent and check that another node takes over immediately.
-
-    The signal is sent between two scheduled runs. Otherwise leadership could move just after
-    `leader is-leader` has allowed a job to start.
-    """
+    """Send SIGTERM to the leader's agent and check that another node takes over immediately."""
     leader = cluster.wait_for_leader()
     node = cluster.nodes[leader.node]
-    cluster.wait_until(
-        "a moment between two ticks", cluster.crontab.is_between_ticks, DETECTION_LIMIT_MS, poll_s=FINE_POLL_S
-    )
     signalled = clock.now_ns()
     node.terminate()
     new = wait_for_successor(cluster, leader, HAND_OVER_LIMIT_MS)
@@ -193,12 +186,13 @@ def kill_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     took = elapsed_ms(killed)
     first = cluster.crontab.started
     cluster.wait_until(
-        "a scheduled run",
-        lambda: cluster.crontab.finished > first,
+        "a scheduled run that has waited for a whole tick",
+        lambda: cluster.crontab.started > first + 1,
         START_TIMEOUT_MS,
         invariant=lambda: check_no_leader(cluster),
     )
-    if any(row.ran_once or row.ran_twice for row in cluster.crontab.totals(first)):
+    totals = cluster.crontab.totals(first)
+    if totals.ran_once or totals.ran_twice:
         raise DemoCheckError("a job ran while nobody led")
     cluster.log(f"{leader.node} stopped leading {format_elapsed(took)} later, and no job starts")
     return [DemoMeasurement("majority killed to nobody leading", took, QUORUM_LOSS_LIMIT_MS)]
@@ -208,9 +202,9 @@ def restore_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Restart the killed Redis servers without their data, and check that a leader is elected again."""
     started = clock.now_ns()
     # Count from the first run that has waited since the majority was lost.
-    finished = cluster.crontab.finished
-    ticks = enumerate(cluster.crontab.ticks(ONCE, range(finished)))
-    first = next((number for number, tick in ticks if tick.has_active_call and not tick.nodes), finished)
+    due = cluster.crontab.started
+    ticks = enumerate(cluster.crontab.ticks(range(due)))
+    first = next((number for number, tick in ticks if tick.has_active_call and not tick.nodes), due)
     cluster.heal()
     cluster.log("the three are back, with no data: they vote after one lease")
     leader = cluster.wait_until("a leader", cluster.leader, VOTE_LIMIT_MS, poll_s=FINE_POLL_S)
@@ -264,30 +258,29 @@ def check_no_leader(cluster: DemoCluster) -> None:
 
 
 def wait_for_runs(cluster: DemoCluster, numbers: range) -> None:
-    """Wait until each of these scheduled runs has started or is lost, under both guards."""
+    """Wait until each of these scheduled runs has started or is lost."""
 
     def are_decided() -> bool:
-        ticks = (tick for guard in GUARDS for tick in cluster.crontab.ticks(guard, numbers))
-        return all(tick.nodes or not tick.has_active_call for tick in ticks)
+        return all(tick.nodes or not tick.has_active_call for tick in cluster.crontab.ticks(numbers))
 
     cluster.wait_until("the waiting runs", are_decided, START_TIMEOUT_MS)
 
 
 def log_outcomes(cluster: DemoCluster, first: int) -> None:
-    """Log how many of the scheduled runs from number `first` on each guard has started."""
-    numbers = range(first, cluster.crontab.finished)
+    """Log how many of the scheduled runs from number `first` on have started."""
+    numbers = range(first, cluster.crontab.started)
     wait_for_runs(cluster, numbers)
-    once, is_leader = (sum(bool(tick.nodes) for tick in cluster.crontab.ticks(g, numbers)) for g in GUARDS)
-    cluster.log(f"of {len(numbers)} runs due meanwhile, leader-once started {once} and is-leader {is_leader}")
-    if once < len(numbers):
-        cluster.log("leader-once loses a run if the old leader had begun to claim it, or if")
-        cluster.log("its wait ends first; `leader jobs` shows it as interrupted or missed")
+    started = sum(bool(tick.nodes) for tick in cluster.crontab.ticks(numbers))
+    cluster.log(f"of {len(numbers)} runs due meanwhile, {started} started")
+    if started < len(numbers):
+        cluster.log("a run is lost if the old leader had begun to claim it, or if its wait")
+        cluster.log("for a leader ends first; `leader jobs` shows it as interrupted or missed")
 
 
 def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks: int) -> int:
-    """Check that each scheduled run executes exactly once under each guard, on `leader`.
+    """Check that each scheduled run executes exactly once, on `leader`.
 
-    The check starts at run number `first` and waits until at least `ticks` runs have finished.
+    The check starts at run number `first` and waits until at least `ticks` runs were due.
     Return the number of runs checked.
 
     Raises:
@@ -295,15 +288,13 @@ def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks:
     """
     cluster.wait_until(
         "the scheduled runs",
-        lambda: cluster.crontab.finished >= first + ticks,
+        lambda: cluster.crontab.started >= first + ticks,
         START_TIMEOUT_MS,
         invariant=cluster.same_leader_check(leader),
     )
-    numbers = range(first, cluster.crontab.finished)
+    numbers = range(first, cluster.crontab.started)
     wait_for_runs(cluster, numbers)
-    for guard in GUARDS:
-        for tick in cluster.crontab.ticks(guard, numbers):
-            if list(tick.nodes) != [leader.node]:
-                nodes = ", ".join(tick.nodes) or "no node"
-                raise DemoCheckError(f"a job under `{guard}` ran on {nodes}, not on {leader.node}")
+    for tick in cluster.crontab.ticks(numbers):
+        if list(tick.nodes) != [leader.node]:
+            raise DemoCheckError(f"a job ran on {', '.join(tick.nodes) or 'no node'}, not on {leader.node}")
     return len(numbers)

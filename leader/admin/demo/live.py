@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from typing import Any, Self
 
 from leader.admin.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
-from leader.admin.demo.crontab import GUARDS
 from leader.admin.demo.nodes import DemoNode
 from leader.admin.demo.stage import (
     INSTANCES,
@@ -25,10 +24,10 @@ from leader.admin.demo.stage import (
 from leader.base import clock
 from leader.display.demo import (
     DemoDisplayFrame,
-    DemoGuardRow,
     DemoNodeRow,
     DemoRedisServerState,
     DemoResultRow,
+    DemoRunTotals,
 )
 
 
@@ -53,15 +52,17 @@ def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults
     return True
 
 
-def result_rows(outcome: DemoResults, totals: Iterable[DemoGuardRow]) -> list[DemoResultRow]:
+def result_rows(outcome: DemoResults, totals: DemoRunTotals) -> list[DemoResultRow]:
     """Build the rows of the demo's result table: measured times, failures and repeated runs."""
     lines = [
         _slowest_row(label, measurements)
         for label, measurements in _group_by_label(outcome.measurements).items()
     ]
     lines += [DemoResultRow(title, "", "", passed=False) for title, _ in outcome.failures]
-    twice = sum(row.ran_twice for row in totals)
-    return [*lines, DemoResultRow("runs started twice", str(twice), "0", passed=twice == 0)]
+    return [
+        *lines,
+        DemoResultRow("runs started twice", str(totals.ran_twice), "0", passed=not totals.ran_twice),
+    ]
 
 
 def _group_by_label(measurements: Iterable[DemoMeasurement]) -> dict[str, list[DemoMeasurement]]:
@@ -146,15 +147,14 @@ class DemoChapterRunner:
         """Collect the current state of the cluster for one frame of the display."""
         cluster = self._cluster
         statuses = {name: node.status() for name, node in cluster.nodes.items()}
-        finished = cluster.crontab.finished
-        recent = range(max(0, finished - RECENT_TICKS), finished)
+        due = cluster.crontab.started
         return DemoDisplayFrame(
             headline=HEADLINE,
             lease_ms=LEASE_MS,
             nodes=[_node_line(node, statuses[node.name]) for node in cluster.nodes.values()],
             instances=[_instance_line(name, cluster.states[name], statuses) for name in INSTANCES],
             totals=cluster.crontab.totals(),
-            recent={guard: cluster.crontab.ticks(guard, recent) for guard in GUARDS},
+            recent=cluster.crontab.ticks(range(max(0, due - RECENT_TICKS), due)),
             chapter=self.chapter,
             events=self._events.recent(),
         )

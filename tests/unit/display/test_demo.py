@@ -7,10 +7,10 @@ from rich.console import Console
 from leader.admin.demo.live import RECENT_TICKS
 from leader.display.demo import (
     DemoDisplayFrame,
-    DemoGuardRow,
     DemoNodeRow,
     DemoRedisServerState,
     DemoResultRow,
+    DemoRunTotals,
     DemoTick,
     render_frame,
     result_table,
@@ -22,14 +22,12 @@ VIEW = DemoDisplayFrame(
     lease_ms=2000,
     nodes=[DemoNodeRow("node-1", "candidate", 41, 0), DemoNodeRow("node-2", "holder", 42, 1000)],
     instances=[DemoRedisServerState("a", "up", "node-2"), DemoRedisServerState("b", "killed", "")],
-    totals=[DemoGuardRow("leader-once", 4, 2, 1, 0, 1), DemoGuardRow("is-leader &&", 25, 0, 0, 25, 0)],
-    recent={
-        "leader-once": [
-            *map(DemoTick, (["node-1"], ["node-2"], ["node-1", "node-2"])),
-            DemoTick([], has_active_call=True),
-        ],
-        "is-leader &&": [DemoTick([])] * RECENT_TICKS,
-    },
+    totals=DemoRunTotals(due=25, ran_once=2, waiting=1, lost=21, ran_twice=1),
+    recent=[
+        *map(DemoTick, (["node-1"], ["node-2"], ["node-1", "node-2"])),
+        DemoTick([], has_active_call=True),
+        *[DemoTick([])] * (RECENT_TICKS - 4),
+    ],
     chapter="one instance killed",
     events=[f"event {number}" for number in range(20)],
 )
@@ -51,16 +49,15 @@ def test_demo_shows_leader_with_term_and_remaining_lease() -> None:
 
 def test_demo_shows_node_without_agent_as_down() -> None:
     """Such a node has no role."""
-    down = replace(VIEW, nodes=[DemoNodeRow("node-1", "", 0, 0)], totals=[])
+    down = replace(VIEW, nodes=[DemoNodeRow("node-1", "", 0, 0)], recent=[])
     (line,) = (line for line in rendered_lines(down) if line.startswith("node-1"))
     assert line.split()[:2] == ["node-1", "down"]
 
 
-def test_demo_shows_counts_and_one_character_per_run_for_each_guard() -> None:
+def test_demo_shows_counts_and_one_character_per_run() -> None:
     """It is the node's number, an exclamation mark for several, a tilde while it waits, or x if lost."""
     rows = [line.split() for line in rendered_lines()]
-    assert ["leader-once", "4", "2", "1", "0", "1", "12!~"] in rows
-    assert ["is-leader", "&&", "25", "0", "0", "25", "0", "x" * RECENT_TICKS] in rows
+    assert ["25", "2", "1", "21", "1", "12!~" + "x" * 21] in rows
 
 
 def test_demo_shows_redis_servers_with_state_and_record() -> None:

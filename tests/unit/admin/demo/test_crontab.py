@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.admin.demo.crontab import IS_LEADER, ONCE, DemoCronScheduler, summarize_ticks
-from leader.display.demo import DemoGuardRow, DemoTick
+from leader.admin.demo.crontab import DemoCronScheduler, summarize_ticks
+from leader.display.demo import DemoRunTotals, DemoTick
 
 
 @pytest.mark.parametrize(
@@ -21,15 +21,14 @@ from leader.display.demo import DemoGuardRow, DemoTick
 )
 def test_run_counts_as_exactly_one_outcome(tick: DemoTick, counts: tuple[int, int, int, int]) -> None:
     """It ran once, waits, is lost or ran twice. It waits only while a call can still start it."""
-    assert summarize_ticks(ONCE, [tick]) == DemoGuardRow(ONCE, 1, *counts)
+    assert summarize_ticks([tick]) == DemoRunTotals(1, *counts)
 
 
-def test_runs_are_read_by_guard_from_complete_lines(tmp_path: Path) -> None:
+def test_runs_are_read_from_complete_lines(tmp_path: Path) -> None:
     """A line that is still being written counts once it is complete."""
     file = tmp_path / "ticks"
     scheduler = DemoCronScheduler([], file)
-    file.write_text(f"{ONCE},a,0\n{IS_LEADER},b,0\n{ONCE},b,")
-    assert scheduler.ticks(ONCE, range(2)) == [DemoTick(("a",)), DemoTick(())]
+    file.write_text("a,0\nb,")
+    assert scheduler.ticks(range(2)) == [DemoTick(("a",)), DemoTick(())]
     file.write_text(file.read_text() + "1\n")
-    assert scheduler.ticks(ONCE, range(2)) == [DemoTick(("a",)), DemoTick(("b",))]
-    assert scheduler.ticks(IS_LEADER, range(2)) == [DemoTick(("b",)), DemoTick(())]
+    assert scheduler.ticks(range(2)) == [DemoTick(("a",)), DemoTick(("b",))]

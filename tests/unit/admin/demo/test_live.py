@@ -12,8 +12,10 @@ from leader.admin.demo.chapters import DemoChapter, DemoMeasurement, format_elap
 from leader.admin.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.admin.demo.stage import DemoCheckError, DemoCluster, DemoStoppedError
 from leader.cli.demo import draw_frames, exit_on_signal
-from leader.display.demo import DemoGuardRow
+from leader.display.demo import DemoRunTotals
 from tests.support.agents import short_directory
+
+NO_RUNS = DemoRunTotals(due=0, ran_once=0, waiting=0, lost=0, ran_twice=0)
 
 
 @contextmanager
@@ -43,7 +45,7 @@ def test_successful_chapter_adds_measurements_to_results() -> None:
     with unstarted_cluster() as (stage, _):
         outcome = DemoResults()
         assert run_chapter(stage, chapter_that_measures(12), outcome)
-        first, *_ = result_rows(outcome, [])
+        first, *_ = result_rows(outcome, NO_RUNS)
     assert (first.label, first.measured, first.allowed, first.passed) == (
         "something",
         "12 ms",
@@ -58,7 +60,7 @@ def test_measurement_over_limit_fails() -> None:
         outcome = DemoResults()
         run_chapter(stage, chapter_that_measures(1001), outcome)
         run_chapter(stage, chapter_that_measures(10), outcome)
-        first, *_ = result_rows(outcome, [])
+        first, *_ = result_rows(outcome, NO_RUNS)
     assert (first.label, first.measured, first.passed) == ("something (longest of 2)", "1.00 s", False)
 
 
@@ -67,7 +69,7 @@ def test_failed_chapter_is_logged_and_fails_demo() -> None:
     with unstarted_cluster() as (stage, messages):
         outcome = DemoResults()
         assert not run_chapter(stage, DemoChapter("the sky", fail_check), outcome)
-        first, *_ = result_rows(outcome, [])
+        first, *_ = result_rows(outcome, NO_RUNS)
     assert messages[0] == "failed: the sky fell"
     assert messages[1] == "the log of node-1 ends: nothing"
     assert (first.label, first.passed) == ("the sky", False)
@@ -75,8 +77,8 @@ def test_failed_chapter_is_logged_and_fails_demo() -> None:
 
 def test_duplicate_run_fails_demo() -> None:
     """A single one is enough."""
-    totals = DemoGuardRow("leader-once", due=40, ran_once=37, waiting=0, lost=2, ran_twice=1)
-    (row,) = result_rows(DemoResults(), [totals])
+    totals = DemoRunTotals(due=40, ran_once=37, waiting=0, lost=2, ran_twice=1)
+    (row,) = result_rows(DemoResults(), totals)
     assert (row.measured, row.allowed, row.passed) == ("1", "0", False)
 
 
