@@ -1,76 +1,68 @@
-"""Which of cron's processes a drain takes for the job of an `is-leader` line."""
+"""Which of cron's processes a drain waits for."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from leader.base import clock
 from leader.base.durations import HOUR_MS, MILLISECOND_NS
-from leader.jobs.crontab.daemon import CronJobProcess
-from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
-from leader.model.schedule import Schedule
-from leader.node import is_leader_jobs
-from leader.node.is_leader_jobs import IsLeaderJobSearch, describe_jobs, find_is_leader_jobs, still_running
+from leader.jobs.crontab.daemon import TICK_NS, CronJobProcess
+from leader.model.node_cron import CronDaemonObservation
+from leader.node import cron_jobs
+from leader.node.cron_jobs import CronJobSearch, describe_jobs, find_cron_jobs, still_running
 
-DUE_MS = 20_000 * 24 * HOUR_MS
-LINE = GuardedCrontabLine(
-    "backup", guard=CronGuardCommand.IS_LEADER, schedule=Schedule("0 * * * *", minutes=1), user="deploy"
-)
+DUE_MS = 100 * HOUR_MS
+NOW_NS = (DUE_MS + HOUR_MS // 2) * MILLISECOND_NS
 GUARDED_SHELL = ("/bin/sh", "-c", "leader is-leader && backup --password=secret")
 
 
 @pytest.fixture
 def processes(monkeypatch: pytest.MonkeyPatch) -> list[CronJobProcess]:
-    """Provide the list of cron's jobs, half an hour after the line was due. Both clocks are equal."""
+    """Provide the list of cron's jobs, half an hour after they were due. Cron started an hour before that."""
     running: list[CronJobProcess] = []
-    monkeypatch.setattr(is_leader_jobs, "running_cron_jobs", lambda **_: running)
-    monkeypatch.setattr(clock, "wall_ms", lambda: DUE_MS + HOUR_MS // 2)
-    monkeypatch.setattr(clock, "now_ns", lambda: clock.wall_ms() * MILLISECOND_NS)
+    daemon = CronDaemonObservation(9, 0, 0, (DUE_MS - HOUR_MS) * MILLISECOND_NS // TICK_NS)
+    monkeypatch.setattr(cron_jobs, "running_cron_jobs", lambda **_: running)
+    monkeypatch.setattr(
+        cron_jobs, "CronDaemonMonitor", lambda: SimpleNamespace(is_running=bool, daemon=daemon)
+    )
+    monkeypatch.setattr(clock, "now_ns", lambda: NOW_NS)
     return running
 
 
-def job(command: tuple[str, ...], delay_ms: int = 1000, user: str = "deploy") -> CronJobProcess:
+def job(command: tuple[str, ...], delay_ms: int = 1000) -> CronJobProcess:
     """Return a process that started `delay_ms` after the line was due, and has a child."""
     name = command[0].rpartition("/")[2]
-    return CronJobProcess(70, name, user, command, (DUE_MS + delay_ms) * MILLISECOND_NS, (71, "child"))
+    return CronJobProcess(70, name, "deploy", command, (DUE_MS + delay_ms) * MILLISECOND_NS, (71, "child"))
+
+
+def test_every_job_is_awaited_unless_it_started_after_the_node_last_led(processes):
+    """A script may have asked, although its line shows no guard."""
+    processes += job(("/bin/sh", "-c", "/srv/sync")), job(("backup",), 2000), job(GUARDED_SHELL, 2010)
+    assert find_cron_jobs(0, processes[1].started_ns) == CronJobSearch(tuple(processes[:2]))
 
 
 @pytest.mark.parametrize(
-    ("process", "is_awaited"),
+    ("delay_ms", "is_daemon"),
     [
-        pytest.param(job(GUARDED_SHELL), True, id="shell with the guard"),
-        pytest.param(job(GUARDED_SHELL, 300_000, "other"), True, id="shell of an unknown or delayed line"),
-        pytest.param(job(("/bin/sh", "-c", "backup")), False, id="shell without the guard"),
-        pytest.param(job(("backup",)), True, id="program"),
-        pytest.param(job(("backup",), -10), True, id="program whose start time is rounded down"),
-        pytest.param(job(("backup",), 9900), True, id="program of a slow cron"),
-        pytest.param(job(("backup",), 10_100), False, id="program that started later"),
-        pytest.param(job(("backup",), -59_000), False, id="program of the previous minute"),
-        pytest.param(job(("backup",), user="root"), False, id="program of another user"),
-        pytest.param(job(("sh", "-c", "backup; report")), True, id="program that is a shell"),
-        pytest.param(job(("/usr/bin/publish", "-c", "site.conf")), True, id="program whose name ends in sh"),
+        pytest.param(-23 * HOUR_MS, False, id="23.5 hours old"),
+        pytest.param(-24 * HOUR_MS, True, id="24.5 hours old"),
+        pytest.param(-HOUR_MS - 10, False, id="from before a restart of cron"),
+        pytest.param(-HOUR_MS, True, id="started with cron"),
+        pytest.param(-HOUR_MS + 2000, False, id="started later"),
     ],
 )
-def test_process_is_awaited_only_if_it_may_be_guarded(processes, process, is_awaited):
-    """The line is deploy's, and is due at every full hour."""
-    processes.append(process)
-    assert find_is_leader_jobs([LINE], 0) == IsLeaderJobSearch((process,) if is_awaited else ())
+def test_daemon_is_named_but_not_awaited(processes, delay_ms, is_daemon):
+    """It would never end."""
+    processes.append(job(GUARDED_SHELL, delay_ms))
+    search = find_cron_jobs(0, NOW_NS)
+    assert (bool(search.jobs), describe_jobs(processes) in search.warning) == (not is_daemon, is_daemon)
 
 
-@pytest.mark.parametrize("command", [GUARDED_SHELL, ("backup",)])
-def test_process_of_over_a_day_is_named_but_not_awaited(processes, command):
-    """They have run for 23.5 and 24.5 hours."""
-    processes += job(command, -23 * HOUR_MS), job(command, -24 * HOUR_MS)
-    search = find_is_leader_jobs([LINE], 0)
-    assert search.jobs == (processes[0],)
-    assert describe_jobs(processes[1:]) in search.warning
-
-
-def test_hidden_proc_causes_a_warning_only_if_there_is_a_line(monkeypatch):
-    """A node that has only `leader once` jobs needs no /proc for its drain."""
-    monkeypatch.setattr(is_leader_jobs, "running_cron_jobs", lambda **_: None)
-    assert "/proc hides" in find_is_leader_jobs([LINE], 0).warning
-    assert find_is_leader_jobs([], 0) == IsLeaderJobSearch()
+def test_hidden_proc_causes_a_warning(monkeypatch):
+    """The drain cannot tell whether a job runs."""
+    monkeypatch.setattr(cron_jobs, "running_cron_jobs", lambda **_: None)
+    assert "/proc hides" in find_cron_jobs(0, NOW_NS).warning
 
 
 def test_job_is_awaited_after_an_exec_but_not_after_its_pid_is_reused(processes):

@@ -176,3 +176,32 @@ def test_follower_announces_only_jobs_that_the_leader_lacks(detector: CronReadin
     announcement = detector.take_announcement(READY, 4 * SECOND_NS, START_MS + 4000)
     assert announcement == CallAnnouncement("a", "default", (), ("timer",))
     assert not detector.calls.has_unannounced_calls
+
+
+def test_waiting_is_leader_call_shows_a_silent_cron_only_at_second_45(
+    detector: CronReadinessDetector,
+) -> None:
+    """This node may have run the job on a mere yes, so an earlier hand-over could repeat it."""
+    own = node(replace(IS_LEADER, is_claiming=True))
+    observe(detector, 1, 70, own)
+    announcement = CallAnnouncement("b", "default", (WaitingCall("job", START_MS + 60_000),))
+    assert detector.on_announcement(announcement, replace(own, node="b"), 70 * SECOND_NS, START_MS + 70_000)
+    assert observe(detector, 71, 104, own) is CronReadiness.READY
+    assert (observe(detector, 105, 105, own), detector.callers) == (CronReadiness.SILENT, {"b"})
+
+
+def test_is_leader_line_without_a_waiting_call_shows_no_silent_cron(detector: CronReadinessDetector) -> None:
+    """Its call may have only asked, as it does while the leader lacks the line."""
+    assert observe(detector, 1, 179, node(replace(IS_LEADER, is_claiming=True))) is CronReadiness.READY
+
+
+def test_waiting_once_call_beside_an_is_leader_call_counts_after_15_s(
+    detector: CronReadinessDetector,
+) -> None:
+    """The hand-over then saves both runs."""
+    own = node(replace(IS_LEADER, job="plain", is_claiming=True), LINE)
+    observe(detector, 1, 70, own)
+    calls = tuple(WaitingCall(job, START_MS + 60_000) for job in ("plain", "job"))
+    announcement = CallAnnouncement("b", "default", calls)
+    detector.on_announcement(announcement, replace(own, node="b"), 70 * SECOND_NS, START_MS + 70_000)
+    assert (observe(detector, 71, 75, own), detector.callers) == (CronReadiness.SILENT, {"b"})

@@ -9,8 +9,10 @@ from leader.base.steps import run_at_once
 from leader.jobs.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
 from leader.jobs.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import RunRecord, RunState
 from leader.model.schedule import TimeZone
 from leader.problems.problem_rules import find_problems
@@ -212,3 +214,12 @@ def test_withdrawn_alert_neither_hides_nor_repeats_an_earlier_failure(
     start_late(cluster, tick_ms)
     cluster.is_receiver_up = True
     assert [text.split()[0] for text in sent(cluster, 70)][:1] == ([] if was_reported else ["failed"])
+
+
+@pytest.mark.parametrize("does_leader_claim", [True, False])
+def test_waiting_is_leader_call_is_no_miss_if_the_leaders_line_only_asks(*, does_leader_claim: bool) -> None:
+    """The call began before this node knew the leader's lines."""
+    line = GuardedCrontabLine("pay", guard=CronGuardCommand.IS_LEADER, is_claiming=True)
+    lines = {"a": replace(line, is_claiming=does_leader_claim), "b": line}
+    nodes = {name: NodeCronSnapshot(name, inventory=CrontabInventory((own,))) for name, own in lines.items()}
+    assert bool(check_crontabs(miss_at(START_MS), nodes)) == does_leader_claim

@@ -337,3 +337,29 @@ def test_active_run_of_a_node_without_an_inventory_hides_no_uncalled_run(
     cluster.now_ms += 55 * MINUTE_MS
     cluster.run(8)
     assert cluster.calls.get(("pay", due_ms)) == expected
+
+
+def use_is_leader(cluster: AlertCluster, names: str, *, is_claiming: bool) -> None:
+    """Guard these machines' lines with `is-leader`, and let none of their calls arrive."""
+    inventory = cluster.machines[names[0]].inventory.inventory
+    fields = {"guard": CronGuardCommand.IS_LEADER, "is_claiming": is_claiming}
+    lines = tuple(replace(line, **fields) for line in inventory.lines)
+    set_inventory(cluster, names, replace(inventory, lines=lines))
+    for name in names:
+        cluster.machines[name].is_cron_hung = True
+
+
+@pytest.mark.parametrize(
+    ("claims_everywhere_in_minutes", "is_missed"), [(0, True), (50, True), (58, False), (70, False)]
+)
+def test_is_leader_line_counts_from_when_it_claims_on_all_candidates(
+    claims_everywhere_in_minutes: int, *, is_missed: bool
+) -> None:
+    """It is due in 57 minutes, and has never started. Until then, the leader may run it on a mere yes."""
+    cluster = AlertCluster([PAY], "ab")
+    use_is_leader(cluster, "a", is_claiming=False)
+    use_is_leader(cluster, "b", is_claiming=True)
+    cluster.line_histories.clear()
+    cluster.run(claims_everywhere_in_minutes)
+    use_is_leader(cluster, "a", is_claiming=True)
+    assert notified_misses(cluster, 80 - claims_everywhere_in_minutes) == ["pay"] * is_missed

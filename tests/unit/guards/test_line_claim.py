@@ -1,0 +1,151 @@
+"""A call by cron's shell claims its run if its line is listed, and otherwise only asks."""
+
+import os
+import pwd
+import socket
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from leader.api import claims
+from leader.base.clock import now_ns
+from leader.guards import line_claim
+from leader.guards.line_name import job_name_for_line
+from tests.support.agents import short_directory
+from tests.support.fake_server import fake_unix_server
+
+USER = pwd.getpwuid(os.getuid()).pw_name
+TEXT = b"LEADER_JOB=dump leader is-leader && backup"
+NAME = job_name_for_line(USER, "default", TEXT)
+
+
+class Call:
+    """The surroundings of a call. The script has found a lease, and the line is listed."""
+
+    def __init__(self, directory: Path, stack: ExitStack, monkeypatch) -> None:
+        self.socket, self.stack = directory / "socket", stack
+        self.shell = b"/bin/sh\0-c\0" + TEXT + b"\0"
+        self.lists = [f"other default {USER}\n{NAME} default {USER}\n"]
+        """The list at each read. The last one remains."""
+        self.paths: list[str] = []
+        monkeypatch.setenv("LEADER_SOCKET", str(self.socket))
+        monkeypatch.setenv("LEADER_CRON_CALL", str(now_ns() // 10**7 + 100_000))
+        monkeypatch.setattr(line_claim, "read_file", self._read)
+        for module in (claims, line_claim):
+            monkeypatch.setattr(module, "RETRY_DELAY_S", 0)
+
+    def _read(self, path: str) -> bytes:
+        if path == f"/proc/{os.getppid()}/cmdline":
+            return self.shell
+        assert path == f"{self.socket}.lines"
+        return (self.lists.pop(0) if len(self.lists) > 1 else self.lists[0]).encode()
+
+    def answer_with(self, status: int, decision: str = "") -> None:
+        """Start an agent that always gives this answer, and records the paths."""
+
+        def serve(connection: socket.socket) -> None:
+            self.paths.append(connection.recv(4096).split()[1].decode())
+            header = f"Leader-Claim: {decision}\r\n" if decision else ""
+            connection.sendall(f"HTTP/1.1 {status} X\r\n{header}\r\n".encode())
+
+        self.stack.enter_context(fake_unix_server(self.socket, serve))
+
+
+@pytest.fixture
+def call(monkeypatch):
+    """Provide the surroundings, without an agent."""
+    with short_directory() as directory, ExitStack() as stack:
+        yield Call(directory, stack, monkeypatch)
+
+
+@pytest.fixture
+def no_wait(monkeypatch):
+    """Let a call give up at once."""
+    for module in (claims, line_claim):
+        monkeypatch.setattr(module, "DEFAULT_AGENT_WAIT_MS", 0)
+
+
+def test_granted_call_confirms_its_run_and_exits_0(call):
+    """The arguments name no election."""
+    call.answer_with(200, "yours")
+    assert line_claim.main([]) == 0
+    assert call.paths == [f"/v1/jobs/{NAME}/line", f"/v1/jobs/{NAME}/line-started"]
+
+
+@pytest.mark.parametrize("decision", ["taken", "disabled", "missed", "clock-stepped", "of-a-newer-agent"])
+def test_any_other_decision_exits_1_silently_despite_the_lease(call, capfd, decision):
+    """Cron would mail any output."""
+    call.answer_with(200, decision)
+    assert (line_claim.main([]), len(call.paths), capfd.readouterr().err) == (1, 1, "")
+
+
+@pytest.mark.usefixtures("no_wait")
+@pytest.mark.parametrize("decision", [None, "undecided"])
+def test_call_without_a_decision_exits_3_despite_the_lease(call, capfd, decision):
+    """The agent is gone, or is stopping."""
+    if decision:
+        call.answer_with(200, decision)
+    assert line_claim.main([]) == 3
+    assert capfd.readouterr().err.startswith("leader is-leader: unknown: ")
+
+
+@pytest.mark.parametrize(("status", "decision"), [(200, "unclaimed"), (403, "")])
+def test_call_asks_the_agent_if_that_wants_no_claim(call, status, decision):
+    """The script's lease may be outdated by then."""
+    call.answer_with(status, decision)
+    assert line_claim.main([]) is None
+
+
+def test_named_line_claims_under_its_name_and_election(call):
+    """The scanner has accepted the name."""
+    call.lists = [f"dump reports {USER}\n"]
+    call.answer_with(200, "taken")
+    assert (line_claim.main(["reports"]), call.paths) == (1, ["/v1/jobs/dump/line"])
+
+
+@pytest.mark.parametrize(
+    "rows",
+    ["", f"{NAME} reports {USER}\n", f"dump default {USER}2\n", f"my-dump default {USER}\n"],
+    ids=["no list", "other election", "other user", "other name"],
+)
+def test_line_that_is_not_listed_gets_the_scripts_yes_without_an_agent(call, rows):
+    """So a hung agent delays it no more than a call outside cron."""
+    call.lists = [rows]
+    assert line_claim.main([]) == 0
+
+
+@pytest.mark.parametrize("shell", [b"", b"sh\0-x\0" + TEXT + b"\0", b"sh\0-c\0" + TEXT + b"\0name\0"])
+def test_call_of_any_other_parent_only_asks(call, shell):
+    """Cron passes exactly `-c` and the line."""
+    call.shell = shell
+    call.answer_with(200, "taken")
+    assert (line_claim.main([]), call.paths) == (0, [])
+
+
+@pytest.mark.parametrize("lease_end", ["0", "1", "x"])
+def test_line_that_is_not_listed_asks_the_agent_without_a_valid_lease(call, monkeypatch, lease_end):
+    """The lease has ended, or the script has found none."""
+    call.lists = [""]
+    monkeypatch.setenv("LEADER_CRON_CALL", lease_end)
+    assert line_claim.main([]) is None
+
+
+def test_call_waits_for_the_first_scan(call):
+    """A yes without a claim would be reported as a missed run."""
+    call.lists = ["*", "*", *call.lists]
+    call.answer_with(200, "taken")
+    assert (line_claim.main([]), len(call.paths)) == (1, 1)
+
+
+def test_call_that_has_waited_for_the_scan_distrusts_the_scripts_lease(call):
+    """The node may have stepped down meanwhile."""
+    call.lists = ["*", ""]
+    assert line_claim.main([]) is None
+
+
+@pytest.mark.usefixtures("no_wait")
+def test_call_only_asks_if_the_first_scan_does_not_end(call):
+    """The wait has a limit."""
+    call.lists = ["*"]
+    assert line_claim.main([]) == 0

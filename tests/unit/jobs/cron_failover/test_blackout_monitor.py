@@ -1,0 +1,81 @@
+"""A planned hand-over waits for a due `is-leader` line, and until second 45 if its run has no start."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from leader.base import clock
+from leader.base.durations import MINUTE_MS, SECOND_NS
+from leader.jobs.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.schedule import Schedule
+from tests.unit.jobs.cron_failover.test_detector import IS_LEADER, LINE, START_MS, node
+from tests.unit.jobs.cron_failover.test_personal_lines import PERSONAL, SYSTEM
+
+SHORT, LONG = {*range(10), *range(57, 60)}, {*range(45), *range(57, 60)}
+
+
+@pytest.fixture
+def waiting_seconds(monkeypatch):
+    """Provide a function that returns the seconds of a minute in which a leader's hand-over must wait."""
+
+    def measure(line=SYSTEM, run=None, *, is_disabled=False, is_cron_running=True, has_service=False):
+        state, minute = run or ("done", -5)
+        at_ms = START_MS + minute * MINUTE_MS
+        runs = JobHistory(line.job_key).with_runs([JobHistoryEntry("run", state, "b", 1, at_ms, at_ms)])
+        elector = SimpleNamespace(
+            settings=SimpleNamespace(preempt=False), lease_ns=60 * SECOND_NS, leads=bool
+        )
+        guards = SimpleNamespace(of=lambda _: [SimpleNamespace(stops_on_drain=has_service)])
+        monitor = HandoverBlackoutMonitor(
+            SimpleNamespace(electors={"default": elector}, guards=guards),
+            SimpleNamespace(current=node(line, running=is_cron_running), check_cron=lambda: is_cron_running),
+            SimpleNamespace(get=lambda _key: runs, disable_of=lambda *_: object() if is_disabled else None),
+        )
+        seconds = set()
+        for second in range(60):
+            monkeypatch.setattr(clock, "wall_ms", lambda second=second: START_MS + second * 1000)
+            seconds |= {second} if monitor.must_wait("default") else set()
+        return seconds
+
+    return measure
+
+
+@pytest.mark.parametrize(
+    ("run", "seconds"),
+    [(("done", -1), LONG), (("missed", 0), LONG), (("running", 0), SHORT), (("interrupted", 0), SHORT)],
+)
+def test_hand_over_waits_until_second_45_while_the_run_could_still_be_claimed(waiting_seconds, run, seconds):
+    """The job's last run has this state, and belongs to this minute or the previous one."""
+    assert waiting_seconds(run=run) == seconds
+
+
+def test_disabled_line_and_line_that_asks_get_the_short_wait(waiting_seconds):
+    """No call of theirs waits on another node."""
+    assert waiting_seconds(is_disabled=True) == waiting_seconds(IS_LEADER) == SHORT
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        pytest.param(PERSONAL, id="personal"),
+        pytest.param(LINE, id="leader once"),
+        pytest.param(replace(SYSTEM, election="other"), id="other election"),
+        pytest.param(replace(SYSTEM, schedule=Schedule("* * * 6 *", months=1 << 6)), id="not due today"),
+    ],
+)
+def test_other_lines_delay_no_hand_over(waiting_seconds, line):
+    """None of them has started in this minute."""
+    assert waiting_seconds(line) == set()
+
+
+def test_dead_cron_delays_no_hand_over(waiting_seconds):
+    """Only a new leader can start the run."""
+    assert waiting_seconds(is_cron_running=False) == set()
+
+
+def test_line_that_never_starts_leaves_time_for_the_hand_over_of_a_service(waiting_seconds):
+    """With this long lease, the next window would open at second 37."""
+    assert set(range(60)) - waiting_seconds(has_service=True) == {45, 46, 47}
+    assert set(range(60)) - waiting_seconds(run=("done", 0), has_service=True) == set(range(10, 37))
