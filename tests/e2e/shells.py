@@ -13,6 +13,12 @@ SHELLS = (("dash",), ("bash", "--posix"), ("busybox", "ash"))
 
 FALLBACK_EXIT_CODE = 9
 """The stub's exit code: the script did not confirm leadership, and fell back to querying the agent."""
+STUB = f"""\
+#!/bin/sh
+printf '%s\\n' "$@" ${{LEADER_CRON_CALL+"LEADER_CRON_CALL=$LEADER_CRON_CALL"}}
+exit {FALLBACK_EXIT_CODE}
+"""
+"""Prints its arguments, and the variable that marks a call by cron's shell."""
 
 
 class Script:
@@ -24,7 +30,7 @@ class Script:
         self.path.write_text(text or SCRIPT.read_text())
         self.path.chmod(0o755)
         python = directory / "leader-python"
-        python.write_text(f'#!/bin/sh\nprintf "%s\\n" "$@"\nexit {FALLBACK_EXIT_CODE}\n')
+        python.write_text(STUB)
         python.chmod(0o755)
 
     def __call__(

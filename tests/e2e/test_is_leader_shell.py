@@ -1,4 +1,7 @@
-"""The shell path of `leader is-leader`: a valid lease file exits with 0, and all else goes to Python."""
+"""The shell path of `leader is-leader`: a valid lease file exits with 0, and all else goes to Python.
+
+So does a call by the shell of a crontab line, which may have to claim its run.
+"""
 
 import os
 import shutil
@@ -9,9 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.lease_files import FAULTS, Fault, valid_fields, write
+from tests.e2e.lease_files import FAULTS, UNTIL, Fault, valid_fields, write
 from tests.e2e.shells import FALLBACK_EXIT_CODE, SCRIPT, SHELLS, Script
 from tests.support.agents import short_directory
+from tests.support.processes import run
 
 needs_shells = pytest.mark.needs("dash", "bash", "busybox")
 NOBODY = ("setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "--")
@@ -74,7 +78,7 @@ def test_invalid_lease_file_falls_back_to_python(
 MUTATIONS = {
     "single file": ("[ $# = 1 ] || return", ":"),
     "field count": ("[ $# = 7 ] || return", ":"),
-    "numeric fields": ("in *[!0-9]*) return ;; esac", "in *) ;; esac"),
+    "numeric fields": ("in *[!0-9]*) return 1 ;; esac", "in *) ;; esac"),
     "thread exists": ('<"/proc/$thread/comm" && ', '<"/proc/$thread/comm" || exit 0; '),
     "thread name": ('[ "$name" = "$sign" ] || return', ":"),
     "start time": ('[ "$since" -le "$now" ] && ', ""),
@@ -123,9 +127,9 @@ def test_lease_file_revoked_during_check_falls_back_to_python(
 def test_removing_final_file_check_accepts_revoked_lease(tmp_path: Path, path: Path, leases: Path) -> None:
     """This shows that the check is needed and tested."""
     text = SCRIPT.read_text().replace("IFS='. ' read", "rm \"$lease\"\n    IFS='. ' read")
-    assert text.count('[ -s "$lease" ] && ') == 1
+    assert text.count('[ -s "$lease" ]') == 1
     write(leases, valid_fields())
-    mutant = Script(tmp_path / "bent", text.replace('[ -s "$lease" ] && ', ""))
+    mutant = Script(tmp_path / "bent", text.replace('[ -s "$lease" ]', ":"))
     assert mutant("is-leader", **environment(path)).said_yes
 
 
@@ -382,3 +386,155 @@ def test_symlink_is_resolved_with_any_caller_path(
     script.path = tmp_path / "link"
     by = (shutil.which(shell[0]) or "", *shell[1:])
     assert script("status", by=by, PATH="/nowhere").output == "status\n"
+
+
+# Calls by cron's shell.
+
+LINE = "leader is-leader && true"
+YES, ASKS_AGENT = "yes", "asks the agent"
+
+
+class CronLines:
+    """Runs lines as cron does, on a machine where one shell is `sh`. The node leads, and has claiming lines.
+
+    The script knows a process only by its name, so a link to `timeout` serves as the daemon.
+    """
+
+    def __init__(self, script: Script, path: Path, leases: Path, shell: Sequence[str]) -> None:
+        self.directory = script.path.parent
+        self.variables = {"PATH": f"{self.directory}:{os.defpath}", **environment(path)}
+        self.line_list = path.with_name(f"{path.name}.lines")
+        self.line_list.write_text("job default root\n")
+        fields = valid_fields(left_s=600)
+        self.lease = write(leases, fields)
+        self.recognized = f"LEADER_CRON_CALL={fields[UNTIL]}"
+        """The result of a call that is passed to Python as cron's, with the end of the lease."""
+        self.sh = self.link("sh", shell[0])
+        script.path.write_text(f"#!{self.sh}\n" + script.path.read_text().partition("\n")[2])
+
+    def link(self, name: str, program: str) -> str:
+        """Return a path under which the program's processes have this name."""
+        path = self.directory / "links" / name
+        if not path.is_symlink():
+            path.parent.mkdir(exist_ok=True)
+            path.symlink_to(shutil.which(program) or program)
+        return str(path)
+
+    def run(self, line: str = LINE, parent: str = "cron", prefix: Sequence[str] = ()) -> str:
+        """Run a line in a shell whose parent has this name. `prefix` comes between the two."""
+        return self.result_of(self.link(parent, "timeout"), "60", *prefix, self.sh, "-c", line)
+
+    def result_of(self, *command: str) -> str:
+        """Run a command that calls the script. Return `YES`, `ASKS_AGENT` or the variable for Python."""
+        done = run(list(command), self.variables)
+        assert done.stderr == ""
+        if not done.output:
+            assert done.code == 0
+            return YES
+        last = done.output.splitlines()[-1]
+        return last if last.startswith("LEADER_CRON_CALL=") else ASKS_AGENT
+
+
+@pytest.fixture(params=SHELLS, ids=lambda shell: shell[0])
+def cron(request: pytest.FixtureRequest, script: Script, path: Path, leases: Path) -> CronLines:
+    """Return a runner of crontab lines for each shell."""
+    return CronLines(script, path, leases, request.param)
+
+
+@needs_shells
+def test_call_by_crons_shell_goes_to_python_despite_a_valid_lease(cron: CronLines) -> None:
+    """This covers each daemon's name, and the forms in which a copy of the shell makes the call."""
+    for daemon in ("cron", "crond", "busybox"):
+        assert cron.run(parent=daemon) == cron.recognized, daemon
+    cron.variables["LEADER"] = "leader"
+    for line in (
+        "if leader is-leader; then true; fi",
+        "leader is-leader default || exit 0; true",
+        "cd / && $LEADER is-leader && true",
+        "LEADER_JOB=job nice leader is-leader && true",
+        "(leader is-leader && true) | cat",
+        "( (leader is-leader && true) 2>&1; true ) | cat",
+    ):
+        assert cron.run(line) == cron.recognized, line
+
+
+@needs_shells
+def test_call_by_crons_shell_without_a_lease_passes_0_to_python(cron: CronLines) -> None:
+    """A follower's call must wait for the run. The end of an expired lease is not passed either."""
+    cron.lease.unlink()
+    assert cron.run() == "LEADER_CRON_CALL=0"
+    write(cron.lease.parent, valid_fields(left_s=-0.5))
+    assert cron.run() == "LEADER_CRON_CALL=0"
+
+
+@needs_shells
+def test_call_under_cron_only_asks_if_its_parent_is_not_the_lines_shell(cron: CronLines) -> None:
+    """The parent is cron itself, a wrapper, a script, or a shell that a wrapper has started."""
+    job = cron.directory / "job.sh"
+    job.write_text(f"#!{cron.sh}\n{LINE}\n")
+    job.chmod(0o755)
+    timeout = shutil.which("timeout")  # BusyBox's own would not stay as the parent
+    for line in (
+        "exec leader is-leader",
+        f"{timeout} 60 {LINE}",
+        "job.sh && true",
+        f"{cron.sh} {job} && true",
+        f"{timeout} 60 {cron.sh} -c '{LINE}'",
+    ):
+        assert cron.run(line) == YES, line
+
+
+@needs_shells
+def test_shell_that_cron_has_not_started_only_asks(cron: CronLines) -> None:
+    """The same text gets the script's yes, and without a lease it is an ordinary request."""
+    for parent in ("sshd", "anacron", "supercronic", "cronjob"):
+        assert cron.run(parent=parent) == YES, parent
+    cron.lease.unlink()
+    assert cron.run(parent="sshd") == ASKS_AGENT
+
+
+@needs_shells
+def test_call_by_crons_shell_only_asks_if_the_line_list_is_empty_or_missing(cron: CronLines) -> None:
+    """No line claims then, so the leader's call starts no Python."""
+    cron.line_list.write_text("")
+    assert cron.run() == YES
+    cron.line_list.unlink()
+    assert cron.run() == YES
+    cron.lease.unlink()
+    assert cron.run() == ASKS_AGENT
+
+
+@needs_shells
+def test_call_with_an_option_only_asks_under_cron(cron: CronLines) -> None:
+    """Python is not told that the caller is cron's shell."""
+    for arguments in ("--quiet", "--timeout 5s", "default --for=1s", "-- default"):
+        assert cron.run(f"leader is-leader {arguments} && true") == ASKS_AGENT, arguments
+
+
+@needs_shells
+def test_inherited_cron_call_variable_is_not_passed_to_python(cron: CronLines) -> None:
+    """Python would take its value for the end of a lease that the script has checked."""
+    cron.variables["LEADER_CRON_CALL"] = "9" * 12
+    assert cron.run() == cron.recognized
+    cron.lease.unlink()
+    assert cron.run() == "LEADER_CRON_CALL=0"
+    assert cron.run(parent="sshd") == ASKS_AGENT
+    assert cron.run("leader is-leader --quiet && true") == ASKS_AGENT
+
+
+@pytest.mark.needs("root", "unshare", "setpriv")
+@needs_shells
+@pytest.mark.parametrize("hidepid", [1, 2])
+def test_shell_whose_parent_is_hidden_by_hidepid_counts_as_crons(cron: CronLines, hidepid: int) -> None:
+    """The user cannot see cron, nor the agent's thread that would prove the lease."""
+    hidden = in_namespaces(cron.directory, "--mount", f"mount -t proc -o hidepid={hidepid} proc /proc")
+    assert cron.run(prefix=(*hidden, *NOBODY)) == "LEADER_CRON_CALL=0"
+    assert cron.run("(leader is-leader && true) | cat", prefix=(*hidden, *NOBODY)) == "LEADER_CRON_CALL=0"
+    assert cron.run(parent="sshd", prefix=NOBODY) == YES
+
+
+@pytest.mark.needs("root", "unshare")
+@needs_shells
+def test_shell_whose_parent_is_outside_the_container_only_asks(cron: CronLines) -> None:
+    """As with `docker exec app sh -c …`, its parent is 0. That process is invisible too, but is not cron."""
+    assert cron.run(prefix=("unshare", "--pid", "--fork", "--mount-proc")) == ASKS_AGENT
