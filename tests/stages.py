@@ -146,6 +146,7 @@ PROCESS = [
 """Real processes. They mostly wait, so many run at once."""
 
 DEBIAN13 = [
+    "packaging/test_claiming_lines.py::*debian13*",
     "packaging/test_container_cluster.py",
     "packaging/test_container_guide.py",
     "packaging/test_cron_dialects.py",
