@@ -20,6 +20,7 @@ from leader.jobs.crontab.dialects import (
     parse_schedule,
     uses_lsb_names,
 )
+from leader.jobs.crontab.file_scan import HALF_GUARDED_CODES
 from leader.jobs.crontab.parser import CronHostEnvironment
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.cron import minutes_of_busybox, refused_by_debian
@@ -245,7 +246,7 @@ def test_doctor_reports_exactly_the_lines_that_run_on_followers() -> None:
                 with start_line(leader, line), start_line(follower, line) as there:
                     assert "".join(there.communicate()[0].split()) == expected, line
                 found = check_text("stdin", f"* * * * * {line}\n", (), doctor_host())
-                loose = [finding for finding in found if finding.code.startswith("crontab-guard-")]
+                loose = [finding for finding in found if finding.code in HALF_GUARDED_CODES]
                 assert len(loose) == bool(expected), line
 
 
