@@ -266,7 +266,7 @@ def _job_status(jobs: Sequence[JobStatus]) -> Iterator[Metric]:
 def _job_runs(counts: Sequence[tuple[tuple[str, str], int]]) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
-        "Runs of `leader once` on any node that were reported to this node, by result.",
+        "Scheduled runs on any node that were reported to this node, by result.",
         labels=[JOB, "result"],
     )
     for (job, result), count in counts:

@@ -8,6 +8,8 @@ is on the fast path, so it imports nothing.
 MAX_NAME_LENGTH = 64
 NAME_CHARACTERS = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-")
 NAME_RULE = f"1 to {MAX_NAME_LENGTH} letters, digits, dots, dashes or underscores"
+HASH_ALPHABET, HASH_LENGTH = "abcdefghijklmnopqrstuvwxyz234567", 10
+"""The hash that ends a generated job name. Source: base 32, RFC 4648."""
 TYPOGRAPHIC_CHARACTERS = frozenset(
     map(chr, (0xA0, 0x1680, *range(0x2000, 0x200B), 0x200C, 0x200D, 0x202F, 0x205F, 0x3000))
 )
@@ -22,6 +24,12 @@ def is_valid_name(value: object) -> bool:
         and NAME_CHARACTERS.issuperset(value)
         and value not in (".", "..")
     )
+
+
+def looks_generated(name: str) -> bool:
+    """Return whether a job's name has the form that `guards/line_name.py` gives it."""
+    program, _, digest = name.rpartition("-")
+    return bool(program) and len(digest) == HASH_LENGTH and not digest.strip(HASH_ALPHABET)
 
 
 def is_printable(char: str) -> bool:

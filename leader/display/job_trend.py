@@ -40,9 +40,13 @@ def trend_lines(days: Sequence[JobDayView], now_ms: int) -> list[StyledText]:
 
 
 def describe_counts(days: Sequence[JobDayView]) -> str:
-    """Return the total number of runs, and how many of them failed or were missed."""
+    """Return the total number of runs, and how many of them only ended, failed or were missed."""
     runs, failed, missed = _run_count(days), sum(day.failed for day in days), sum(day.missed for day in days)
-    return f"{runs:,} {'run' if runs == 1 else 'runs'}, {failed:,} failed, {missed:,} missed"
+    ended = sum(day.ended for day in days)
+    outcomes = [f"{ended:,} ended"] if ended else []
+    if failed or not ended:  # "0 failed" would vouch for the ended runs
+        outcomes.append(f"{failed:,} failed")
+    return f"{runs:,} {'run' if runs == 1 else 'runs'}, {', '.join(outcomes)}, {missed:,} missed"
 
 
 def utc_date(wall_ms: int) -> str:
@@ -51,10 +55,10 @@ def utc_date(wall_ms: int) -> str:
 
 
 def _run_count(days: Sequence[JobDayView]) -> int:
-    return sum(day.done + day.failed + day.missed for day in days)
+    return sum(day.done + day.ended + day.failed + day.missed for day in days)
 
 
 def _mean_ms(days: Sequence[JobDayView]) -> int | None:
-    """Return the mean duration of the days' successful runs, or None if there are none."""
-    done = sum(day.done for day in days)
-    return sum(day.done * (day.mean_ms or 0) for day in days) // done if done else None
+    """Return the mean duration of the days' done and ended runs, or None if there are none."""
+    count = sum(day.done + day.ended for day in days)
+    return sum((day.done + day.ended) * (day.mean_ms or 0) for day in days) // count if count else None

@@ -17,11 +17,12 @@ from leader.jobs.crontab.command_labels import JobLabels
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobRunNotes, JobRunSummary, JobStatus
 from leader.model.run_log import ListedRun, RunListing, short_run_id
-from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
+from leader.model.runs import ENDED, MAX_STORED_RUNS, JobKey, RunState
 
 MAX_NAMED_GAPS = 3
 RESULT_VERBS: dict[str, str] = {
     RunState.DONE: "succeeded",
+    ENDED: "ended",
     RunState.FAILED: "failed",
     RunState.RUNNING: "is running",
 }

@@ -7,12 +7,9 @@ secrets. Lines are handled as bytes, so the locale has no effect.
 
 from _collections_abc import Iterator
 
-from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.base.sanitize import HASH_ALPHABET, HASH_LENGTH, MAX_NAME_LENGTH
 from leader.guards.start import DIGITS, LETTERS, is_assignment
 
-ALPHABET = "abcdefghijklmnopqrstuvwxyz234567"
-"""Source: base 32, RFC 4648."""
-HASH_LENGTH = 10
 HASH_BITS = 5 * HASH_LENGTH
 WHITESPACE = " \t\r\n"
 SINGLE_OPERATORS = "()\n"
@@ -42,18 +39,12 @@ WITH_NAME = "-u"
 """The option of `env` and `sudo` that takes a name."""
 
 
-def looks_generated(name: str) -> bool:
-    """Return whether a job's name has the form that `job_name_for_line` gives it."""
-    program, _, digest = name.rpartition("-")
-    return bool(program) and len(digest) == HASH_LENGTH and not digest.strip(ALPHABET)
-
-
 def job_name_for_line(user: str, election: str, line: bytes) -> str:
     """Derive a job name: the program name plus a ten-character hash of user, election and line."""
     text = line.strip(WHITESPACE.encode())
     digest = _sha256(f"{user}\0{election}\0".encode("utf-8", "surrogateescape") + text)
     number = int.from_bytes(digest, "big") >> (8 * len(digest) - HASH_BITS)
-    code = "".join(ALPHABET[number >> shift & 31] for shift in range(HASH_BITS - 5, -1, -5))
+    code = "".join(HASH_ALPHABET[number >> shift & 31] for shift in range(HASH_BITS - 5, -1, -5))
     return f"{_slugify(main_program(split_commands(text)))[: MAX_NAME_LENGTH - HASH_LENGTH - 1]}-{code}"
 
 

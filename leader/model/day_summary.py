@@ -19,10 +19,11 @@ class SlotMark(IntEnum):
     NONE = 0
     NO_RESULT = 1
     """The run was skipped or cancelled, is still active, or has ended unseen."""
-    DONE = 2
-    SLOW = 3
-    MISSED = 4
-    FAILED = 5
+    ENDED = 2
+    DONE = 3
+    SLOW = 4
+    MISSED = 5
+    FAILED = 6
 
 
 @immutable

@@ -6,7 +6,7 @@ The default is at least a day. With an hour, month-end runs and retries would ra
 from leader.base.durations import DAY_MS, format_duration
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.run_details import RunStage, RunTicket
-from leader.model.runs import RunState
+from leader.model.runs import RunState, is_line_run
 
 SLOW_FACTOR = 3
 MIN_DEFAULT_MS = DAY_MS
@@ -21,6 +21,10 @@ def slow_after_ms(job: JobHistory, ticket: RunTicket) -> int:
 def is_slow(job: JobHistory, run: JobHistoryEntry, ticket: RunTicket, now_ms: int) -> bool:
     """Return whether a run is active or waiting beyond its time, and no operator has cleared it."""
     if run.state != RunState.RUNNING or run.order_ms <= job.cleared_ms:
+        return False
+    # An `is-leader` line cannot turn this alert off with `LEADER_SLOW_AFTER`, and its run may be meant to
+    # last. In `leader is-leader && flock -n LOCK worker`, the first run is a daemon.
+    if is_line_run(run.nonce):
         return False
     # `LEADER_MAX_RUN` replaces the default, since it ends a hung command. It does not end a wait.
     if ticket.max_run_ms and not (ticket.slow_after_ms or ticket.is_waiting):

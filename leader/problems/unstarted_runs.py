@@ -16,6 +16,7 @@ UNSTARTED_CAUSES = (
 MAX_CHAIN_LENGTH = 50
 """It bounds the work for one alert."""
 NO_SUCCESS = "had not succeeded in time"
+NO_EXIT_CODE = "is guarded by is-leader, which records no exit code"
 PARENT_OUTCOMES: dict[str, str] = {
     DISABLED: "was disabled",
     RunState.FAILED: "had failed",
@@ -76,11 +77,11 @@ def _describe_parent(
     if state.is_removed(parent):
         return "is no longer scheduled"
     if line and line.guard == CronGuardCommand.IS_LEADER:
-        return "is guarded by is-leader, which records no result"
+        return NO_EXIT_CODE
     if run is None:
         return NO_SUCCESS if parent.trimmed_ms else "had never run"
     if run.is_cancelled:
         return "was disabled" if state.disable_of(parent.key, child_run.wall_end_ms) else "was cancelled"
-    if run.state == RunState.DONE and run.wall_end_ms < child_run.started_ms:
+    if run.shown_state == RunState.DONE and run.wall_end_ms < child_run.started_ms:
         return "had only an outdated success"
     return PARENT_OUTCOMES.get(run.state, NO_SUCCESS)

@@ -100,7 +100,7 @@ def show_run_output(
     selected = _select_run(agent, name, election, jobs, run_id)
     is_running = selected.run.state == RunState.RUNNING
     # A run on a node that is restarting is displayed as interrupted, so `follow` applies to any run.
-    has_ended = selected.run.code is not None
+    has_ended = selected.run.duration_ms is not None
     reader = RunOutputReader(partial(fetch_output_page, agent, *selected), follow=follow and not has_ended)
     jobs = [job for job in jobs if job.election == selected.election]
     explain = partial(_explain_silence, jobs, selected.run.node)

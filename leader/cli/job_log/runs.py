@@ -7,14 +7,14 @@ from dataclasses import asdict, replace
 from leader.api.job_control import UnknownJobError, fetch_annotations, fetch_job_status, fetch_runs
 from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
 from leader.base.durations import SECOND_MS
+from leader.base.sanitize import looks_generated
 from leader.cli.job_log.period import parse_period
 from leader.cli.output import print_note, show, show_json
 from leader.display.logged_runs import listing_notes, log_start_ms, logged_run_table
 from leader.errors import LeaderError, UsageError
-from leader.guards.line_name import looks_generated
 from leader.guards.options import parse_arguments
 from leader.jobs.crontab.command_labels import JobLabels
-from leader.model.inventory import CronGuardCommand
+from leader.model.job_status import describe_untracked, is_untracked
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
 
 MAX_LIMIT = 500_000
@@ -128,8 +128,6 @@ def _fetch_pages(agent: AgentClientBase, job: str, filters: dict[str, object], l
 def _untracked_job_note(agent: AgentClientBase, job: str) -> str:
     with suppress(UnknownJobError):
         jobs = fetch_job_status(agent, job).jobs if job else ()
-        if {line.guard for status in jobs for line in status.lines} == {CronGuardCommand.IS_LEADER}:
-            return (
-                f"{job} is guarded by is-leader, so its runs are not recorded: use leader once or leader-once"
-            )
+        if is_untracked([line for status in jobs for line in status.lines]):
+            return describe_untracked(job, "its runs are not recorded")
     return ""

@@ -15,7 +15,7 @@ from leader.display.job_list import JobStatusPresenter
 from leader.display.top import dialogs
 from leader.display.top.following import DashboardAgentClient, fetch_safeguards_lost_by_pause
 from leader.fastpath import quote
-from leader.model.job_status import is_untracked
+from leader.model.job_status import describe_untracked, is_untracked
 
 NO_JOB_MESSAGE = "choose a job in pane 0 or 5 first"
 
@@ -107,9 +107,7 @@ def _job_change_refusal(
 ) -> str:
     status = job.status
     if action == "disable" and is_untracked(status.lines):
-        return (
-            f"{status.job} is guarded by is-leader, so it cannot be disabled: use leader once or leader-once"
-        )
+        return describe_untracked(status.job, "it cannot be disabled")
     if view.tolerates < 0:
         return f"this node cannot {action} a job without a majority of the Redis servers"
     if action == "disable" and outdated_nodes:

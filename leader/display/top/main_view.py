@@ -133,7 +133,7 @@ class MainView(Vertical):
         lines = election_panel(view, data.history.leaderships, now_ms, layout.width)
         lines += cluster_panels(view, layout)
         if rows := layout.event_rows(other_rows, len(data.jobs) or len(view.elections)):
-            lines += event_panel(data.verdict, data.history, now_ms, layout.width, rows)
+            lines += event_panel(view, data.history, now_ms, layout.width, rows)
         return lines
 
     def _draw_tables(self, view: ClusterStatusView, wall_ms: int) -> None:

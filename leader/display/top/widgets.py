@@ -32,7 +32,7 @@ NAME_SHARE = 0.4
 MIN_COMMAND_WIDTH = 12
 MAX_REMEMBERED_WIDTH = 10
 """Enough for the values that change all the time, such as durations and usual results."""
-ASCII_REPLACEMENTS = dict(zip("·✔✘▸○●─│━┃░…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".+x>o*-|=|x~++++_.:-=+#@^v", strict=True))
+ASCII_REPLACEMENTS = dict(zip("·•✔✘▸○●─│━┃░…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".*+x>o*-|=|x~++++_.:-=+#@^v", strict=True))
 
 
 class IncrementalRepaintWidget(Widget):

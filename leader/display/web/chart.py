@@ -21,6 +21,7 @@ LABEL_GAP_PX = 4
 BASELINE_PX = LINE_PX + LABEL_GAP_PX + MAX_BAR_PX
 LEGEND = (
     "✔ done",
+    "• ended",
     "✘ failed",
     "○ missed",
     "▸ running",

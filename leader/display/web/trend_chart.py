@@ -37,21 +37,22 @@ def trend_chart(days: Sequence[JobDayView], now_ms: int) -> Html:
         element("text", "today (UTC)", x="100%", y=DATES_PX, class_="end"),
         height=DATES_PX + LABEL_GAP_PX,
         role="img",
-        aria_label="Mean and max duration of the successful runs of each day",
+        aria_label="Mean and max duration of the done or ended runs of each day",
     )
     summary = (styled("p", line) for line in trend_lines(days, now_ms))
     return join([element("h2", f"Last {TREND_DAYS} days"), chart, legend(LEGEND), *summary])
 
 
 def _bar(day: JobDayView, index: int, scale_ms: int) -> Html:
-    """Draw one day, with a tooltip that has its numbers. A day without a successful run has no bar."""
+    """Draw one day, with a tooltip that has its numbers. A day without a duration has no bar."""
     middle = (index + 0.5) * SLOT_PERCENT
     tooltip = f"{utc_date(day.start_ms)}: {describe_counts([day])}"
     parts = []
     if day.mean_ms is not None and day.max_ms is not None:
         tooltip += f", mean {short_duration(day.mean_ms)}, max {short_duration(day.max_ms)}"
         left, width = f"{middle - BAR_PERCENT / 2:g}%", f"{BAR_PERCENT:g}%"
-        for duration_ms, style in ((day.max_ms, "green max"), (day.mean_ms, "green")):
+        colour = "dim" if day.ended else "green"
+        for duration_ms, style in ((day.max_ms, f"{colour} max"), (day.mean_ms, colour)):
             height = max(MIN_BAR_PX, round(MAX_BAR_PX * min(1, duration_ms / scale_ms)))
             top = BASELINE_PX - height
             parts.append(element("rect", x=left, y=top, width=width, height=height, class_=style))

@@ -6,7 +6,7 @@ from leader.base import clock
 from leader.http_server.http import HttpResponse, error_response, json_response, sanitize_header
 from leader.jobs.claims.tick_claim import JobClaimRequest
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.runs import RunRecord, RunState
+from leader.model.runs import RunRecord, RunState, shown_state
 
 
 def job_error_response(status: int, message: str) -> HttpResponse:
@@ -29,7 +29,7 @@ def conflict_response(request: JobClaimRequest, decision: str, other: RunRecord 
         node=other.node,
         term=other.term,
         tick=clock.utc_iso(other.tick_ms),
-        state=str(other.state),
+        state=shown_state(other.nonce, other.state),
     )
     if is_retry_of_failed_run(request, other):
         return replace(response, headers=(*response.headers, ("Leader-Failed-Code", str(other.code))))

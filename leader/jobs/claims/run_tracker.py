@@ -23,7 +23,7 @@ from leader.jobs.claims.run_reports import RedisJobRequestWorker, RedisRunReport
 from leader.jobs.claims.runs import ReportRunOutcome
 from leader.model.faults import NO_FAULT, FaultText
 from leader.model.gap import MANUAL_NONCE_PREFIX
-from leader.model.runs import FINISHED_STATES, RunRecord, RunState
+from leader.model.runs import ENDED, FINISHED_STATES, RunRecord, RunState, shown_state
 
 RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
@@ -205,13 +205,14 @@ class JobRunTracker:
         # A guard repeats its report until a majority has stored it, but the run has ended only once.
         known = None if local else self._history.find_run((run.job, run.election), run.nonce)
         if known is None or known.state != run.state:
+            state = shown_state(run.nonce, run.state)
             self._event_bus.publish(
                 "job-ended",
                 "a job has ended",
                 level=logging.DEBUG if is_logged_by_caller else logging.INFO,
                 job=run.job,
-                state=str(run.state),
-                code=run.code,
+                state=state,
+                **({} if state == ENDED else {"code": run.code}),
                 nonce=run.nonce,
             )
         return self.report(

@@ -11,7 +11,8 @@ from collections.abc import Iterator, Mapping
 from os.path import commonprefix
 from typing import NamedTuple, TypeVar
 
-from leader.guards.line_name import leading_assignments, looks_generated, main_program, split_commands
+from leader.base.sanitize import looks_generated
+from leader.guards.line_name import leading_assignments, main_program, split_commands
 from leader.guards.start import is_assignment
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 

@@ -12,7 +12,7 @@ from leader.base.durations import DAY_MS
 from leader.base.immutable import immutable
 from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
 from leader.model.job_status import TREND_DAYS, JobDayView
-from leader.model.runs import MAX_STORED_RUNS, RunState
+from leader.model.runs import ENDED, MAX_STORED_RUNS, RunState
 
 MAX_STORED_DAYS = TREND_DAYS + 5
 """The spare days take the runs that a wrong clock has dated, which would otherwise evict real days."""
@@ -20,7 +20,7 @@ COUNTED_STATES = (RunState.DONE, *FAILURE_STATES)
 
 
 class DayTotals(NamedTuple):
-    """The runs of one day. Durations are those of successful runs. Stored by field position."""
+    """The runs of one day. Durations are those of the runs that are stored as done. Stored by position."""
 
     done: int = 0
     failed: int = 0
@@ -44,6 +44,14 @@ class JobDailyTotals:
     counted: tuple[JobHistoryEntry, ...] = ()
     success_cutoff_ms: int = 0
     failure_cutoff_ms: int = 0
+
+    @property
+    def has_ended_runs(self) -> bool:
+        """Whether the days count runs of an `is-leader` line as done, although they may have failed.
+
+        The stored days have no field to tell the two apart. So all are shown as ended, which is true of both.
+        """
+        return any(run.shown_state == ENDED for run in self.counted)
 
     def updated(self, history: JobHistory, now_ms: int) -> "JobDailyTotals":
         """Return the totals with the history's new and changed results."""
@@ -72,13 +80,18 @@ class JobDailyTotals:
                 _add(days, run, -1)
             else:
                 failures.append(run)
-        return JobDailyTotals(
+        totals = JobDailyTotals(
             # Days are evicted by number, not by age, so that a clock step cannot erase them.
             dict(list(days.items())[-MAX_STORED_DAYS:]),
             (*counted, *failures[-MAX_STORED_RUNS:]),
             max((self.success_cutoff_ms, *(run.ended_ms for run in successes))),
             max((self.failure_cutoff_ms, *(run.ended_ms for run in failures[:-MAX_STORED_RUNS]))),
         )
+        # The job has changed to `leader once`, and its last ended run has left the history. From now on, the
+        # ended runs of the past days would be shown as successes. So the totals begin anew.
+        if self.has_ended_runs and not totals.has_ended_runs:
+            return JobDailyTotals().updated(history, now_ms)
+        return totals
 
     def _is_before_cutoff(self, run: JobHistoryEntry, now_ms: int) -> bool:
         """Return whether a run is so old that it may have been counted and then dropped from `counted`."""
@@ -88,15 +101,16 @@ class JobDailyTotals:
 
     def views(self, now_ms: int) -> tuple[JobDayView, ...]:
         """Return those of the last `TREND_DAYS` days that have runs, oldest first."""
-        today = now_ms // DAY_MS
+        today, has_ended_runs = now_ms // DAY_MS, self.has_ended_runs
         return tuple(
             JobDayView(
                 day * DAY_MS,
-                totals.done,
+                0 if has_ended_runs else totals.done,
                 totals.failed,
                 totals.missed,
                 totals.total_ms // totals.done if totals.done else None,
                 totals.max_ms if totals.done else None,
+                ended=totals.done if has_ended_runs else 0,
             )
             for day, totals in sorted(self.days.items())
             if today - TREND_DAYS < day <= today

@@ -31,7 +31,7 @@ class RecentRunDisplay:
         self._counter.count(runs, now)
 
     @property
-    def counts(self) -> Mapping[str, Counter[RunState]]:
+    def counts(self) -> Mapping[str, Counter[str]]:
         """The outcomes of runs since this object was created, by job name."""
         return self._counter.counts
 

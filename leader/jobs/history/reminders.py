@@ -50,7 +50,7 @@ def _command(action: str, jobs: set[str]) -> str:
 def _describe_switch(switch: JobDisableRecord, exempt: list[str], crontabs: CrontabJobs, now_ms: int) -> str:
     exceptions = [list_names(exempt)] if exempt else []
     if is_leader_jobs := crontabs.is_leader_jobs():
-        exceptions.append(f"the is-leader lines ({list_names(is_leader_jobs)})")
+        exceptions.append(f"the is-leader lines that only ask ({list_names(is_leader_jobs)})")
     jobs = f"all jobs except {' and '.join(exceptions)}" if exceptions else "all jobs"
     period = "until `leader job enable --all`"
     if switch.until_ms is not None:

@@ -5,8 +5,8 @@ with its last failure, whenever one node starts, rescans or has an unreadable fi
 """
 
 from leader.base.capacity import MAX_JOBS
+from leader.base.sanitize import looks_generated
 from leader.base.steps import Steps
-from leader.guards.line_name import looks_generated
 from leader.jobs.history.records import record_key
 from leader.model.cluster_state import ClusterState
 from leader.model.runs import JobKey

@@ -8,10 +8,10 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.events import Instant
 from leader.jobs.claims.run_cache import MAX_CACHED_RUNS
-from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
+from leader.model.runs import ENDED, MAX_STORED_RUNS, RunRecord, RunState, shown_state
 from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
-COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
+COUNTED_STATES = (*(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN)), ENDED)
 MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)
 """As many runs as a full cache contains: the starts and the missed runs of every job."""
 
@@ -26,7 +26,7 @@ class RunOutcomeCounter:
 
         It is separate from the cache, because a server may return runs that the cache has evicted.
         """
-        self.counts: dict[str, Counter[RunState]] = {}
+        self.counts: dict[str, Counter[str]] = {}
         """Outcomes since startup, by job. The oldest jobs are evicted if there are too many."""
 
     def count(self, runs: Iterable[RunRecord], now: Instant) -> None:
@@ -43,7 +43,7 @@ class RunOutcomeCounter:
             # Like a skipped run, a cancelled wait has no outcome.
             is_cancelled = run.state is RunState.STOPPED and run.code == CANCELLED_WAIT_CODE
             if run.state in COUNTED_STATES and is_new and is_recent and not is_cancelled:
-                self.counts[run.job][run.state] += 1
+                self.counts[run.job][shown_state(run.nonce, run.state)] += 1
 
     def _remember_rank(self, nonce: str, rank: int) -> None:
         self._counted_ranks[nonce] = rank

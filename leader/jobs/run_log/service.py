@@ -10,6 +10,7 @@ from itertools import pairwise
 from leader.base import clock
 from leader.base.scheduling import run_in_slices
 from leader.base.steps import collect
+from leader.jobs.history.status_builder import run_status
 from leader.jobs.history.store import JobHistoryStore
 from leader.jobs.run_log import run_table
 from leader.jobs.run_log.copier import RunLogCopier
@@ -24,7 +25,7 @@ from leader.jobs.run_log.run_table import FoundRuns, RunQuery
 from leader.jobs.run_log.summarizer import DaySummarizer
 from leader.membership.entry import RUN_LOG
 from leader.model.run_log import UNKNOWN_RESULT, ListedRun, OutputPage, OutputState, RunListing, RunLogGap
-from leader.model.runs import FINISHED_STATES, RunState
+from leader.model.runs import RunState, is_line_run
 from leader.model.view import ClusterView
 
 PAGE_RUNS = 100
@@ -114,16 +115,8 @@ class RunLogService:
             entry = self._histories.get(key).find(run.id) or entry._replace(state=UNKNOWN_RESULT)
         if entry.state == RunState.RUNNING and alive is not None and entry.node not in alive:
             entry = entry._replace(state=RunState.INTERRUPTED)
-        has_result = entry.state in FINISHED_STATES
         return ListedRun(
-            id=run.id,
-            state=entry.state,
-            node=entry.node,
-            term=entry.term,
-            started_ms=entry.started_ms,
-            duration_ms=entry.duration_ms if has_result else None,
-            code=entry.code if has_result else None,
-            manual=entry.is_manual,
+            **vars(run_status(entry)),
             job=key[0],
             election=key[1],
             tick_ms=run.tick_ms,
@@ -133,6 +126,9 @@ class RunLogService:
 
     async def read_output(self, node: str, request: OutputRequest) -> OutputPage:
         """Return a page of the output that `node` has logged, or the reason why there is none."""
+        if is_line_run(request.id):
+            reason = "an is-leader line keeps no output: use leader once or leader-once"
+            return OutputPage(OutputState.ABSENT, reason=reason)
         try:
             async with asyncio.timeout(FETCH_TIMEOUT_S):
                 if node == self._node:

@@ -18,8 +18,9 @@ from leader.jobs.run_log.logged_run import LoggedRun
 from leader.jobs.run_log.recorder import RunRecorder
 from leader.jobs.run_log.retention import ANY_JOB
 from leader.model.day_summary import SLOTS, DaySummary, SlotMark, first_slot_ms, shortest_slot_ms
+from leader.model.gap import LINE_NONCE_PREFIX
 from leader.model.run_log import RunLogGap
-from leader.model.runs import RunState
+from leader.model.runs import ENDED, RunState
 from leader.model.view import ClusterView
 
 MAX_AGE_S = MINUTE_S
@@ -27,6 +28,8 @@ SLOW_FACTOR, MIN_SLOW_EXTRA_MS = 2, 2 * SECOND_MS
 """A slow run exceeds the usual duration by both, since a short job doubles its time on any busy machine."""
 MIN_SAMPLES, ENOUGH_SAMPLES = 3, 10
 MAX_DURATION_MS = 2**32 - 1
+SHOWN_STATE = f"CASE WHEN state = 'done' AND id GLOB '{LINE_NONCE_PREFIX}*' THEN '{ENDED}' ELSE state END"
+"""`shown_state` in SQL."""
 
 
 class JobSlots:
@@ -47,7 +50,8 @@ class JobSlots:
         """Include any other run, but not a claim that lost to another one."""
         if state != RunState.TAKEN:
             failure = SlotMark.MISSED if state == RunState.MISSED else SlotMark.FAILED
-            self.marks[slot] = max(self.marks[slot], failure if is_failure else SlotMark.NO_RESULT)
+            other = SlotMark.ENDED if state == ENDED else SlotMark.NO_RESULT
+            self.marks[slot] = max(self.marks[slot], failure if is_failure else other)
 
     def final_marks(self, recent_ms: Iterable[int]) -> bytes:
         """Return all marks. `recent_ms` has the durations of the successful runs in the job's history.
@@ -122,10 +126,10 @@ class DaySummarizer:
             slot = (run.tick_ms - since_ms) // slot_ms
             if run.job not in jobs or slot not in range(SLOTS):
                 return
-            if run.state == RunState.DONE:
+            if run.entry.shown_state == RunState.DONE:
                 jobs[run.job].add_success(slot, run.duration_ms)
             else:
-                jobs[run.job].add_other(slot, run.state, is_failure=run.entry.is_failure)
+                jobs[run.job].add_other(slot, run.entry.shown_state, is_failure=run.entry.is_failure)
 
         def finish(job: str) -> tuple[str, bytes]:
             name, _, election = job.partition(":")
@@ -150,8 +154,8 @@ def _read_slot(jobs: dict[str, JobSlots], since_ms: int, slot_ms: int, slot: int
     period = since_ms + slot * slot_ms, since_ms + (slot + 1) * slot_ms
     # Nearly all rows are successes. One query that also groups by the state is slower.
     in_slot = "FROM runs WHERE tick_ms >= ? AND tick_ms < ?"
-    successes = f"SELECT job, max(duration_ms) {in_slot} AND state = 'done' GROUP BY job"
-    others = f"SELECT DISTINCT job, state, is_failure {in_slot} AND state != 'done'"
+    successes = f"SELECT job, max(duration_ms) {in_slot} AND {SHOWN_STATE} = 'done' GROUP BY job"
+    others = f"SELECT DISTINCT job, {SHOWN_STATE}, is_failure {in_slot} AND {SHOWN_STATE} != 'done'"
     for job, duration_ms in db.execute(successes, period):
         if job in jobs:
             jobs[job].add_success(slot, duration_ms)

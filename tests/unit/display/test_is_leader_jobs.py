@@ -7,17 +7,19 @@ import pytest
 
 from leader.base.snapshot import LeadershipHistoryView
 from leader.display.job_list import short_names, summarize_jobs, with_labels
-from leader.display.jobs import job_notes, job_table
+from leader.display.jobs import job_notes, job_state_lines, job_table
+from leader.display.logged_runs import describe_run
 from leader.display.status_screen import piped_status, terminal_status
 from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.page import write_page
 from leader.jobs.crontab.command_labels import JobLabel
+from leader.model.job_status import JobRunSummary
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.display.job_examples import JOBS, SCHEDULED, UNNAMED, WALL_MS
 from tests.unit.display.rendering import render
-from tests.unit.display.test_panels import PLAIN_JOB, THREE
+from tests.unit.display.test_panels import LEADING, PLAIN_JOB, THREE
 
 REPORT = replace(JOBS, jobs=(PLAIN_JOB,))
 LOST = Problem(
@@ -88,3 +90,20 @@ def test_job_with_an_unreadable_command_has_its_location_once(width) -> None:
     labels = {(job.job, job.election): JobLabel() for job in UNNAMED.jobs}
     text = render(job_table(with_labels(summarize_jobs(UNNAMED), labels), {}), width=width)
     assert text.count("cron.d/jobs:10") == 1
+
+
+async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() -> None:
+    """Its mark is neither that of a success nor that of a failure, and no key offers to run the job."""
+    run = JobRunSummary("leader.line-1", "ended", "web-1", 1, WALL_MS - 52_000, 900, None, manual=False)
+    lines = tuple(replace(line, is_claiming=True) for line in PLAIN_JOB.lines)
+    job = replace(PLAIN_JOB, lines=lines, recent=("ended",), last_result=run, runs=(run,))
+    agent = FakeAgent(LEADING)
+    agent.job_report = replace(JOBS, jobs=(job,))
+    jobs = summarize_jobs(agent.job_report)
+    async with top(agent, (100, 24)) as pilot:
+        await shows(pilot, "python3", "q quit  enter open  x disable")
+        texts = [screen(pilot), render(job_table(jobs, {}), width=100)]
+    for text in texts:
+        assert re.search(r"python3 +• +ended +52s .*web-1", text), text
+    assert "succe" not in render(*job_state_lines(jobs[0]), width=100)
+    assert describe_run("dump", run).startswith("dump ended on web-1 after 900ms")

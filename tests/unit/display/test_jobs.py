@@ -52,7 +52,7 @@ def test_80_columns_show_one_line_per_job_with_node_and_schedule() -> None:
     for expected in ("send-mails", "python3", "exit 75", "never run", "in 1h", "0 2 * * *", "web-1"):
         assert expected in text
     assert "invoices is disabled by root on web-1 for another 1h: audit" in text
-    assert "is-leader line shows only who led" in text
+    assert "is-leader line only asks who leads" in text
     assert max(map(len, text.splitlines())) <= 80
 
 

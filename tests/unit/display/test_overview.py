@@ -294,7 +294,7 @@ async def test_without_utf_8_every_screen_is_in_ascii() -> None:
             assert screen(pilot).isascii()
             await pilot.press(key)
             await pilot.pause()
-        await shows(pilot, "+ done  x failed")
+        await shows(pilot, "+ done  * ended  x failed")
 
 
 async def test_elections_and_nodes_fill_the_overview_until_a_job_exists() -> None:

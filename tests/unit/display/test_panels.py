@@ -13,8 +13,6 @@ from leader.display.top.event_panel import event_panel
 from leader.display.top.layout import Layout
 from leader.display.top.model import DashboardStateCache
 from leader.problems.model import Problem
-from leader.problems.verdict import Verdict
-from tests.support.derived import report_from_status
 from tests.support.polling import eventually
 from tests.unit.display.examples import (
     CLUSTER,
@@ -345,16 +343,15 @@ def test_nodes_show_load_and_memory_from_120_columns(width, has_load) -> None:
 # Events.
 
 
-def events_of(view, past, incidents=(), problems=(), width=100):
+def events_of(view, past, incidents=(), width=100):
     """Draw six events."""
-    report = replace(report_from_status(view, (), (), WALL_MS), problems=problems)
-    return event_panel(Verdict(view, report), LeadershipHistoryView(past, incidents), WALL_MS, width, 8)
+    return event_panel(view, LeadershipHistoryView(past, incidents), WALL_MS, width, 8)
 
 
 def test_events_are_sentences_with_their_causes_newest_first() -> None:
     """A hand-over is one event."""
     freeze = StallOrClockJumpView("frozen", "2026-11-25T07:46:00Z", 0, 4000, "this node froze for 4 s")
-    assert words_of(events_of(THREE, HISTORY, (freeze,)))[1:-1] == [
+    assert words_of(events_of(THREE, HISTORY, (freeze,)))[1:-2] == [
         "│ 07:50:00 web-1 took over, after up to 1m without a leader │",
         "│ 07:49:00 web-3 stopped leading: the agent's reason │",
         "│ 07:46:00 this node froze for 4 s │",
@@ -430,7 +427,7 @@ async def test_omitted_keys_still_say_why_they_cannot_work() -> None:
     agent.job_report, agent.denial = replace(JOBS, jobs=(PLAIN_JOB,)), "it cannot start here"
     async with top(agent) as pilot:
         await shows(pilot, "python3")
-        for key, reason in (("x", "guarded by is-leader"), ("d", "web-1 does"), ("R", agent.denial)):
+        for key, reason in (("x", "only asks who leads"), ("d", "web-1 does"), ("R", agent.denial)):
             await pilot.press(key)
             await shows(pilot, reason)
 

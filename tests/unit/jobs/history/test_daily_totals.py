@@ -5,9 +5,10 @@ import random
 import pytest
 
 from leader.base.durations import DAY_MS
+from leader.display.job_trend import trend_lines
 from leader.jobs.history.daily_totals import MAX_STORED_DAYS, DayTotals, JobDailyTotals
 from leader.jobs.history.trend_file import decode_totals, encode_totals
-from leader.model.gap import late_nonce_prefix
+from leader.model.gap import LINE_NONCE_PREFIX, late_nonce_prefix
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import TREND_DAYS, JobDayView
 from leader.model.runs import MAX_STORED_RUNS
@@ -125,3 +126,28 @@ def test_repeated_and_reordered_reports_give_exact_totals(job: CountedJob, seed:
         job.add(*generator.sample([provisional, miss, result], 3), generator.choice(results[: index + 1]))
     done = sum(run.state == "done" for run in results)
     assert job.totals.days == {DAY: DayTotals(done, len(results) - done, 0, 50 * done, 50)}
+
+
+def line_run_at(minute: int) -> JobHistoryEntry:
+    """Return an ended run of an `is-leader` line."""
+    return run_at(minute, duration_ms=2000)._replace(nonce=f"{LINE_NONCE_PREFIX}{minute}")
+
+
+def test_runs_of_a_line_count_as_ended_and_keep_their_durations(job: CountedJob) -> None:
+    """Most have left the history. The summary does not claim that none failed."""
+    job.add(*map(line_run_at, range(30)), *(run_at(minute, "missed") for minute in range(30, 45)))
+    days = job.totals.views(NOW_MS)
+    assert days == (JobDayView(DAY * DAY_MS, 0, 0, 15, 2000, 2000, ended=30),)
+    counts, durations = (line.text for line in trend_lines(days, NOW_MS))
+    assert counts.endswith("45 runs, 30 ended, 15 missed")
+    assert durations == "mean duration 2.0s, max 2.0s"
+
+
+def test_ended_runs_never_count_as_done_after_a_change_to_leader_once(job: CountedJob) -> None:
+    """The totals begin anew with the runs in the history."""
+    job.add(*map(line_run_at, range(30)))
+    for count in range(1, 20):
+        job.add(run_at(30 + count))
+        (day,) = job.totals.views(NOW_MS)
+        assert (day.done, day.ended) in ((0, 30 + count), (count, 0))
+    assert day.done == count

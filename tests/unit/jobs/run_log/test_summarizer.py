@@ -9,9 +9,11 @@ from leader.base import clock
 from leader.base.durations import DAY_MS, HOUR_MS
 from leader.jobs.run_log import database, summarizer
 from leader.jobs.run_log.coverage import Period
+from leader.jobs.run_log.output_log import OutputRequest
 from leader.jobs.run_log.retention import mark_trimmed
 from leader.jobs.run_log.run_table import RunQuery
 from leader.model.day_summary import MAX_SLOT_MS, SlotMark, first_slot_ms
+from leader.model.gap import LINE_NONCE_PREFIX
 from leader.model.job_history import JobHistoryEntry
 from tests.support.polling import eventually
 from tests.support.run_log import FakePubSubServer, log_nodes
@@ -125,3 +127,16 @@ async def test_slots_are_the_shortest_that_reach_the_oldest_run(node, hours, min
         await node.recorder.flush()
     assert await marks_at(node, at_ms) == ["DONE"]
     assert (await node.service.summarizer.get(TIMEOUT_S)).slot_ms == minutes * 60_000
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+async def test_run_of_a_line_is_listed_and_marked_as_ended(node, *, is_written):
+    """It is no failure either, and has no output."""
+    at_ms = clock.wall_ms() - HOUR_MS
+    node.record("pay", JobHistoryEntry(f"{LINE_NONCE_PREFIX}1", "done", "b", 1, at_ms, at_ms, 5000))
+    (run,) = (await node.service.list_runs(RunQuery("pay"), may_write=is_written)).runs
+    assert (run.state, run.code, run.duration_ms) == ("ended", None, 5000)
+    assert await marks_at(node, at_ms) == ["ENDED"]
+    assert (await node.service.list_runs(RunQuery(only_failures=True))).runs == ()
+    page = await node.service.read_output("b", OutputRequest("pay:default", run.id, at_ms, 1, 0, None))
+    assert (page.state, page.reason.partition(":")[0]) == ("absent", "an is-leader line keeps no output")

@@ -11,6 +11,7 @@ from leader.jobs.waiting.rules import (
     scheduled_parent_state,
     unscheduled_parent_state,
 )
+from leader.model.gap import LINE_NONCE_PREFIX as LINE
 from leader.model.gap import MANUAL_NONCE_PREFIX as MANUAL
 from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import GuardedCrontabLine
@@ -59,6 +60,7 @@ def test_conditional_line_has_no_due_run():
     [
         ([], "UNKNOWN"),
         ([run("done", 1)], "SUCCEEDED"),
+        ([run("done", 1, LINE)], "FAILED"),
         ([run("running", 1)], "RUNNING"),
         ([run("failed", 1)], "FAILED"),
         ([run("stopped", 1)], "FAILED"),
@@ -86,6 +88,8 @@ def test_scheduled_parent_is_judged_by_its_due_run_or_a_later_one(runs, expected
     ("last_run", "expected"),
     [
         (run("done", -500), "SUCCEEDED"),
+        (run("done", -500, LINE), "UNKNOWN"),
+        (run("done", -5, LINE), "FAILED"),
         (run("done", -999, duration_s=50), "UNKNOWN"),
         (run("running", -500), "RUNNING"),
         (run("failed", -500), "UNKNOWN"),
