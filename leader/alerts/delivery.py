@@ -80,7 +80,7 @@ def _build_with_count(
     counted = [entry.alert.problem for entry in due if entry.was_muted]
     if not counted:
         return build(due)
-    names = list_names(sorted({problem.job or problem.kind for problem in counted}))
+    names = list_names(sorted({problem.shown_job or problem.kind for problem in counted}))
     line = printable(f"{describe_muted(len(counted))} ({names}): leader jobs; leader history")
     described = [entry for entry in due if not entry.was_muted]
     if not described:

@@ -36,7 +36,7 @@ class AlertMessage(NamedTuple):
     def jobs(self) -> list[str]:
         """The sorted names of the affected jobs."""
         problems = [entry.alert.problem for entry in self.notifications]
-        jobs = {problem.job for problem in problems if problem.job}
+        jobs = {problem.shown_job for problem in problems if problem.job}
         if any(problem.kind == ProblemKind.NO_MAJORITY for problem in problems):
             jobs.update(self.outage_jobs)
         return sorted(jobs)
@@ -120,7 +120,7 @@ def _format_outcome(notification: Notification) -> str:
         fault = FaultText(problem.fault, problem.cause if notification.reports_problem else "")
         return f"{label}: {notification.ending}; was: {reporter}{fault}{time}"
     ending = notification.ending
-    return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
+    return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.shown_job} {ending}"
 
 
 def format_line(notification: Notification) -> str:

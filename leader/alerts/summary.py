@@ -58,7 +58,7 @@ def _collect_clauses(
     if had_outage or any(clause.urgency is Urgency.JOBS_RESUMED for clause in clauses):
         named = {clause.subject for clause in clauses}
         for problem in of_jobs:
-            if problem.kind == ProblemKind.MISSED and problem.job not in named:
+            if problem.kind == ProblemKind.MISSED and problem.shown_job not in named:
                 clauses.append(describe_open_miss(state, problem))
             yield
     return sorted(clauses, key=lambda clause: (clause.urgency, clause.runs_per_month))

@@ -62,6 +62,8 @@ class Problem:
     """The affected jobs, or the first of them, if there can be several."""
     label: str = ""
     """Words for a summary: why a run did not start."""
+    job_alias: str = ""
+    """What to call the job, if a user who is not permitted may have chosen its name. See `job_alias`."""
     is_plain: bool = False
     """Whether only the public fields are known, so that `fault` is the whole message."""
 
@@ -79,6 +81,11 @@ class Problem:
     def message(self) -> str:
         """The whole sentence."""
         return str(FaultText(self.fault, self.cause, self.note, self.advice))
+
+    @property
+    def shown_job(self) -> str:
+        """The job's name for alerts, or "" if the problem is not about a job."""
+        return self.job_alias or self.job
 
     @property
     def key(self) -> tuple[str, ...]:

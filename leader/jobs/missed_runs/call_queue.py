@@ -64,9 +64,9 @@ class UnconfirmedMissQueue:
         for miss in self.file.load() or ():
             self._put(miss)
 
-    def jobs(self) -> list[str]:
-        """Return the sorted names of the jobs that have an unconfirmed miss."""
-        return sorted({job for job, _ in self._misses})
+    def jobs(self) -> list[JobKey]:
+        """Return the jobs that have an unconfirmed miss."""
+        return list(self._misses)
 
     def on_call(self, request: JobClaimRequest) -> None:
         """Note whether the job has a line now, since a deploy may remove it while the call waits."""
