@@ -99,7 +99,7 @@ def test_stored_alert_keeps_the_command_of_every_problem() -> None:
         path.read_text() for name in ("problems", "alerts") for path in package.glob(f"{name}/*.py")
     )
     fixed = set(re.findall(r'\bcommand="([^"]+)"', source))
-    assert "leader history" in fixed
+    assert "leader job runs" in fixed
     others = ["leader status", "leader config test-alert", "leader jobs a.b_c-1", "leader job logs -- -a"]
     for command in [
         *fixed,
