@@ -468,6 +468,15 @@ def test_call_by_crons_shell_without_a_lease_passes_0_to_python(cron: CronLines)
 
 
 @needs_shells
+def test_call_by_crons_shell_keeps_its_yes_if_python_is_gone(cron: CronLines) -> None:
+    """The job continues on the leader, as it does outside cron. Without a lease, the error remains."""
+    (cron.directory / "leader-python").write_text("#!/nonexistent/python\n")
+    assert cron.run() == YES
+    cron.lease.unlink()
+    assert run([cron.link("cron", "timeout"), "60", cron.sh, "-c", LINE], cron.variables).code == 3
+
+
+@needs_shells
 def test_call_under_cron_only_asks_if_its_parent_is_not_the_lines_shell(cron: CronLines) -> None:
     """The parent is cron itself, a wrapper, a script, or a shell that a wrapper has started."""
     job = cron.directory / "job.sh"

@@ -10,7 +10,7 @@ from leader.jobs.cron_failover.detector import CronReadinessDetector, SavedCronO
 from leader.jobs.cron_failover.waiting_calls import CallAnnouncement, WaitingCall
 from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
-from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
+from leader.model.node_cron import MissingCommand, NodeCronSnapshot, NodeCronStatus
 
 START_MS = 1_800_000_000_000
 LINE = GuardedCrontabLine("job")
@@ -205,3 +205,14 @@ def test_waiting_once_call_beside_an_is_leader_call_counts_after_15_s(
     announcement = CallAnnouncement("b", "default", calls)
     detector.on_announcement(announcement, replace(own, node="b"), 70 * SECOND_NS, START_MS + 70_000)
     assert (observe(detector, 71, 75, own), detector.callers) == (CronReadiness.SILENT, {"b"})
+
+
+@pytest.mark.parametrize(("is_claiming", "reported_at"), [(True, 36), (False, 1)])
+def test_missing_command_causes_no_hand_over_while_is_leader_calls_wait(
+    detector: CronReadinessDetector, reported_at: int, *, is_claiming: bool
+) -> None:
+    """The hand-over follows 9 s after the report, which then stands."""
+    own = node(replace(IS_LEADER, is_claiming=is_claiming))
+    own = replace(own, missing_command=MissingCommand(0, is_overdue=True))
+    faulty = [s for s in range(1, 100) if observe(detector, s, s, own) is CronReadiness.NO_COMMAND]
+    assert faulty == list(range(reported_at, 100))
