@@ -267,7 +267,7 @@ def test_drain_waits_for_the_job_of_an_is_leader_line(group):
     drain = replica.run("pause", "--drain", "--timeout", "1s")
     assert (drain.returncode, "still waiting for job slow;" in drain.stderr) == (1, True)
     (group.app / "go").touch()
-    assert replica.run("pause", "--drain").stdout.endswith("no job or service runs here\n")
+    assert replica.run("pause", "--drain").stdout.endswith("; the drain has finished\n")
 
 
 @pytest.mark.parametrize("has_own_pause", [False, True])

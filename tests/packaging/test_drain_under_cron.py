@@ -1,4 +1,4 @@
-"""`leader pause --drain` waits for the jobs of `is-leader` lines, under real crons and the packaged units.
+"""`leader pause --drain` waits for cron's jobs, under real crons and the packaged units.
 
 The agent runs as the user `leader` in its sandbox, and must find other users' processes from there.
 """
@@ -31,12 +31,17 @@ until [ -e {SHARED}/$name.end ]; do sleep 0.5; done
 """
 DRAINING_JOB = f"""\
 #!/bin/sh
+mkdir {SHARED}/drain.once || exit
 leader pause --drain > {SHARED}/drain.output 2>&1
 echo $? > {SHARED}/drain.code
 """
-"""A cron job that drains its own machine."""
+"""A cron job that drains its own machine, in its first run."""
 SENDMAIL = "#!/bin/sh\ncat > /dev/null\n"
-NAMED_JOB = re.compile(r"cron job (\S+) \(user (\S+), pid \d+\)")
+AWAITED = re.compile(r"this node is draining, and waits for (.*) to end")
+NAMED_PROCESS = re.compile(r"cron job (\S+) \(user (\S+), pid \d+\)")
+NAMED_RUN = re.compile(r"\b([a-z-]+)-[a-z2-7]{10}\b")
+"""A claimed run is named by its job: the program and a hash."""
+CLAIMS, ASKS, UNGUARDED = "leader is-leader && ", "test -d / && leader is-leader && ", ""
 
 
 class Line(NamedTuple):
@@ -45,22 +50,30 @@ class Line(NamedTuple):
     program: str
     user: str
     shell: str
-    is_guarded: bool = True
+    guard: str
     is_personal: bool = False
 
 
-LINES = [
-    Line("root-dash", "root", "dash"),
-    Line("root-bash", "root", "bash"),
-    Line("www-dash", "www-data", "dash"),
-    Line("www-bash", "www-data", "bash"),
-    Line("deploy-dash", "deploy", "dash", is_personal=True),
-    Line("deploy-bash", "deploy", "bash", is_personal=True),
-    Line("drain-self", "root", "bash"),
-    Line("unguarded-dash", "root", "dash", is_guarded=False),
-    Line("unguarded-bash", "guest", "bash", is_guarded=False),
+AWAITED_LINES = [
+    Line("root-claims", "root", "dash", CLAIMS),
+    Line("www-claims", "www-data", "bash", CLAIMS),
+    Line("deploy-claims", "deploy", "dash", CLAIMS, is_personal=True),
+    Line("root-dash", "root", "dash", ASKS),
+    Line("root-bash", "root", "bash", ASKS),
+    Line("www-dash", "www-data", "dash", ASKS),
+    Line("www-bash", "www-data", "bash", ASKS),
+    Line("deploy-dash", "deploy", "dash", ASKS, is_personal=True),
+    Line("deploy-bash", "deploy", "bash", ASKS, is_personal=True),
+    Line("unguarded-dash", "root", "dash", UNGUARDED),
+    Line("unguarded-bash", "guest", "bash", UNGUARDED),
 ]
-"""Only root is permitted. The unguarded jobs never end."""
+"""Only root is permitted. An unguarded job counts too, since it may be a script that has asked."""
+LINES = [
+    *AWAITED_LINES,
+    Line("drain-self", "root", "bash", CLAIMS),
+    Line("after-pause", "root", "dash", "leader is-leader || "),
+]
+"""The last job starts only when the node no longer leads, and never ends."""
 
 
 def install_lines(node: Machine, *, has_system_crontabs: bool) -> None:
@@ -72,7 +85,7 @@ def install_lines(node: Machine, *, has_system_crontabs: bool) -> None:
     for line in LINES:
         node.write(f"/usr/bin/{line.program}", DRAINING_JOB if line.program == "drain-self" else JOB, 0o755)
         start = f"SHELL=/bin/{line.shell}\n* * * * *"
-        command = f"{'leader is-leader && ' if line.is_guarded else ''}{line.program} {SECRET}\n"
+        command = f"{line.guard}{line.program} {SECRET}\n"
         if has_system_crontabs and not line.is_personal:
             node.write(f"/etc/cron.d/{line.program}", f"{start} {line.user} {command}")
         else:
@@ -85,35 +98,39 @@ def install_lines(node: Machine, *, has_system_crontabs: bool) -> None:
             node.write(f"/var/spool/cron/crontabs/{user}", text, 0o600)
 
 
-def assert_drain_waits_for_guarded_jobs(node: Machine, start_cron: str) -> None:
-    """Start the agent and cron, and end each job only when a drain has named it."""
+def assert_drain_waits_for_cron_jobs(node: Machine, start_cron: str) -> None:
+    """Start the agent and cron, and end each job only when the status says that the drain waits for it."""
     node.do(f"leader setup {ADDRESSES[0]} && leader wait --timeout 60s", within_s=TIMEOUT_S)
     node.do(start_cron)
     output, code = node.shared / "drain.output", node.shared / "drain.code"
-    until(lambda: "waiting for cron job" in output.read_text(), "the drain waits", TIMEOUT_S, poll_s=POLL_S)
-    assert len(list(node.shared.glob("*.began"))) == len(LINES) - 1
-    assert not node.succeeds("leader is-leader")
-    status = node.run("leader status --timeout 10s", user="guest").output
-    assert "this node is draining, and waits for cron job" in status
-    assert not code.exists()
+    began = [node.shared / f"{line.program}.began" for line in AWAITED_LINES]
+    until(lambda: all(path.exists() for path in began), "all jobs start", TIMEOUT_S, poll_s=POLL_S)
+    operators_drain = node.run("leader pause --drain --timeout 1s")
+    assert (operators_drain.code, "drain-self-" in operators_drain.stderr) == (1, True), operators_drain
 
-    named, shown = set(), [status]
+    runs, processes, shown = set(), set(), [operators_drain.stderr]
 
-    def drain_succeeds() -> bool:
-        drain = node.run("leader pause --drain --timeout 1s")
-        shown.append(drain.output + drain.stderr)
-        if drain.code:
-            assert (drain.code, "; web1 is paused; " in drain.stderr) == (1, True), drain.stderr
-        for program, user in NAMED_JOB.findall(drain.stderr):
-            named.add((program, user))
+    def end_awaited_jobs() -> bool:
+        shown.append(node.run("leader status --timeout 10s", user="guest").output)
+        awaited = "".join(AWAITED.findall(shown[-1]))
+        runs.update(NAMED_RUN.findall(awaited))
+        processes.update(NAMED_PROCESS.findall(awaited))
+        if NAMED_PROCESS.search(awaited):
+            assert not node.succeeds("leader is-leader")
+        for program in (*runs, *dict(processes)):
             (node.shared / f"{program}.end").touch()
-        return drain.code == 0
+        return code.exists()
 
-    until(drain_succeeds, "all guarded jobs have ended", TIMEOUT_S)
-    assert named == {(line.program, line.user) for line in LINES if line.is_guarded}
-    assert code.read_text() == "0\n"
-    assert "no job or service runs here\n" in output.read_text()
+    until(end_awaited_jobs, "the drain ends", TIMEOUT_S, poll_s=POLL_S)
+    assert runs == {line.program for line in AWAITED_LINES if line.guard == CLAIMS}
+    assert processes == {(line.program, line.user) for line in AWAITED_LINES if line.guard != CLAIMS}
+    assert until(code.read_text, "the exit code is written") == "0\n"
+    assert "waiting for cron job" in output.read_text()
+    assert output.read_text().endswith("; the drain has finished\n")
     assert SECRET not in "".join([*shown, output.read_text(), node.log("leader")])
+
+    until((node.shared / "after-pause.began").exists, "the next minute begins", TIMEOUT_S, poll_s=POLL_S)
+    assert node.do("leader pause --drain --timeout 10s").endswith("; the drain has finished")
 
 
 def test_drain_waits_for_the_jobs_of_every_user_and_shell(deb: Path) -> None:
@@ -121,7 +138,7 @@ def test_drain_waits_for_the_jobs_of_every_user_and_shell(deb: Path) -> None:
     with bare_machines(deb, ADDRESSES[:1]) as (node,):
         node.do(f"dpkg --install {SHARED}/{PACKAGE}", within_s=TIMEOUT_S)
         install_lines(node, has_system_crontabs=True)
-        assert_drain_waits_for_guarded_jobs(node, "systemctl start cron")
+        assert_drain_waits_for_cron_jobs(node, "systemctl start cron")
 
 
 @pytest.mark.needs("busybox")
@@ -130,7 +147,7 @@ def test_drain_waits_for_the_jobs_of_busybox(deb: Path) -> None:
     with bare_machines(deb, ADDRESSES[:1]) as (node,):
         node.do(f"dpkg --install {SHARED}/{PACKAGE} && rm /usr/sbin/cron", within_s=TIMEOUT_S)
         install_lines(node, has_system_crontabs=False)
-        assert_drain_waits_for_guarded_jobs(node, "systemd-run busybox crond -f")
+        assert_drain_waits_for_cron_jobs(node, "systemd-run busybox crond -f")
 
 
 @pytest.mark.parametrize("cron", ["cron", "cronie"])
@@ -139,15 +156,14 @@ def test_drain_waits_on_debian13(debian13_root: Path, deb: Path, cron: str) -> N
     with debian13_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
         node.do(f"apt-get install {cron} {SHARED}/{PACKAGE} && systemctl stop {cron}", within_s=TIMEOUT_S)
         install_lines(node, has_system_crontabs=True)
-        assert_drain_waits_for_guarded_jobs(node, f"systemctl start {cron}")
+        assert_drain_waits_for_cron_jobs(node, f"systemctl start {cron}")
 
 
 def test_drain_warns_and_succeeds_if_proc_is_hidden(node: Machine) -> None:
-    """The drain follows the agent's start at once, so it must wait for the scan to know of the line."""
+    """The agent cannot tell whether cron has any jobs."""
     node.write("/etc/systemd/system/leader.service.d/proc.conf", "[Service]\nProtectProc=invisible\n")
-    node.write("/etc/cron.d/report", "0 0 31 2 * root leader is-leader && report\n")
     lead(node)
-    drain = node.run("systemctl restart leader && leader pause --drain")
+    drain = node.run("leader pause --drain")
     assert drain.code == 0
-    assert "except perhaps from an `is-leader` line" in drain.output
+    assert drain.output.endswith("; the drain has finished\n")
     assert "because /proc hides other users' processes" in drain.stderr
