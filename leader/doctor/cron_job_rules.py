@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
+from leader.doctor.cron_claim_rules import find_script_guard
 from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 from leader.jobs.crontab.guard_coverage import executed_commands
 from leader.jobs.crontab.guarded_lines import (
@@ -135,7 +136,9 @@ def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report crontab lines that have no leadership check and therefore run on every node."""
-    others = [line for line in crontab.lines if not (line.is_guarded or line.is_launcher)]
+    others = [
+        line for line in crontab.lines if not (line.is_guarded or line.is_launcher or find_script_guard(line))
+    ]
     if not others:
         return
     summary = f"{format_line_numbers(others)} without is-leader, run or once"
@@ -143,7 +146,12 @@ def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     if len(others) > 1 and crontab.host.cron.supports_shell:
         remedy += f", or all of them into a file of their own below SHELL={crontab.host.once_shell}"
     yield CrontabProblem(
-        INFO, "crontab-unguarded", others[0].entry.number, summary, "these run on every node", remedy
+        INFO,
+        "crontab-unguarded",
+        others[0].entry.number,
+        summary,
+        "these run on every node, unless their programs check who leads",
+        remedy,
     )
 
 

@@ -9,6 +9,7 @@ from leader.doctor import (
     FindingLine,
     FindingSeverity,
     cron_call_rules,
+    cron_claim_rules,
     cron_duplicate_rules,
     cron_exit_rules,
     cron_file_rules,
@@ -43,6 +44,7 @@ RULES = (
     *cron_lock_rules.RULES,
     *cron_duplicate_rules.RULES,
     *cron_job_rules.RULES,
+    *cron_claim_rules.RULES,
 )
 """In the order in which their findings are reported."""
 ADVISORY_RULES = {
@@ -54,6 +56,7 @@ ADVISORY_RULES = {
     *cron_lock_rules.RULES,
     cron_call_rules.check_program_paths,
     cron_job_rules.check_cleanup_jobs,
+    *cron_claim_rules.RULES,
 }
 """Rules that report nothing critical. The agent's scan skips them, because its CPU time is limited."""
 SYSTEM_CRON_RULES = {
@@ -105,7 +108,9 @@ def find_problems(
     Most rules skip files that do not use `leader`, unless the host asks for them.
     """
     is_checked = crontab.uses_leader or crontab.host.is_deploy_check or crontab.host.scheduler
-    rules = RULES if is_checked else (cron_job_rules.check_unguarded,)
+    rules = (
+        RULES if is_checked else (cron_job_rules.check_unguarded, cron_claim_rules.check_guards_in_scripts)
+    )
     problems: list[CrontabProblem] = []
     if crontab.host.scheduler:
         skipped = {*skipped, *SYSTEM_CRON_RULES}

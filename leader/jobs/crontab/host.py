@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
+from leader.jobs.crontab.command_lookup import is_other_command
 from leader.jobs.crontab.daemon import CronDaemonMonitor, busybox_spool_option
 from leader.jobs.crontab.detection import detect_cron, spool_names
 from leader.jobs.crontab.dialects import CronDialect
@@ -34,6 +35,7 @@ def local_host() -> CronHostEnvironment:
         resolve_line,
         is_socket_denied=_is_socket_denied,
         sh_is_dash=sh_is_dash,
+        is_other_command=is_other_command,
         is_late_user=_is_late_user,
     )
 

@@ -7,7 +7,7 @@ parsing that file again, so neither stale nor forged data in Redis can select a 
 import contextlib
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -18,6 +18,7 @@ from leader.base.sanitize import printable
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.errors import Refused
 from leader.jobs.crontab.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
+from leader.jobs.crontab.claiming_command import claiming_entry
 from leader.jobs.crontab.command_labels import JobLabels, job_labels, may_be_unnamed
 from leader.jobs.crontab.container.scheduler_file import (
     SchedulerCrontab,
@@ -89,7 +90,8 @@ def read_job_lines(file: str, job: JobStatus, agent_socket: str = "") -> list[Lo
         Refused: the file is unreadable, or cron would not load it.
     """
     lines = read_guarded_lines(file, UTC, agent_socket)
-    return [local for local in lines if (local.guard.job, local.guard.election) == (job.job, job.election)]
+    named = (local for local in lines if job.job in (local.guard.job, local.guard.requested_name))
+    return [local for local in named if local.guard.election == job.election]
 
 
 def read_guarded_lines(file: str, zone: TimeZone, agent_socket: str = "") -> list[LocalJobCrontabLine]:
@@ -139,6 +141,20 @@ def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
         for line, entry in entries
         if entry and schedule_text(entry) == line.schedule
     }
+
+
+def read_claiming_commands(
+    job: JobStatus, readable: Container[JobCrontabLineView]
+) -> dict[JobCrontabLineView, str]:
+    """Return a command that would claim, if one is known, for each `readable` line that only asks."""
+    commands = {}
+    for view in (view for view in job.lines if view.ask_reason and view in readable):
+        with contextlib.suppress(Refused), _refusing_errors(view.file):
+            crontab, _ = _load(view.file, _host())
+            line = next(line for line in crontab.lines if line.entry.number == view.number)
+            if entry := claiming_entry(crontab, line, view.ask_reason):
+                commands[view] = printable(entry.line[entry.start :].replace("\t", " "))
+    return commands
 
 
 def read_labels(report: JobStatusReport) -> JobLabels:

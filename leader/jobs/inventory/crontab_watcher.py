@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
 from leader.base.files import file_version
@@ -37,6 +38,11 @@ class CrontabChangeDetector:
         versions |= {path: file_version(path) for path in map(str, crontabs) if path not in versions}
         has_links = any(map(os.path.islink, (*directories, *crontabs)))
         return cls(versions, may_block=has_links or len(versions) > MAX_QUICK_PATHS)
+
+    def with_files(self, paths: Iterable[str]) -> "CrontabChangeDetector":
+        """Also watch these files, keeping any version that is recorded already. This may block."""
+        added = {path: file_version(path) for path in paths if path not in self.versions}
+        return CrontabChangeDetector(self.versions | added, self.may_block)
 
     def is_current(self) -> bool:
         """Return whether all watched files are unchanged.

@@ -52,7 +52,7 @@ def test_80_columns_show_one_line_per_job_with_node_and_schedule() -> None:
     for expected in ("send-mails", "python3", "exit 75", "never run", "in 1h", "0 2 * * *", "web-1"):
         assert expected in text
     assert "invoices is disabled by root on web-1 for another 1h: audit" in text
-    assert "is-leader line only asks who leads" in text
+    assert "is-leader line that only asks who leads" in text
     assert max(map(len, text.splitlines())) <= 80
 
 
@@ -320,3 +320,24 @@ def test_one_long_command_is_cut_before_columns_are_dropped(width: int) -> None:
     assert {"TOOK", "SCHEDULE", "NODE"} <= set(header.split())
     assert rows[-1].startswith("python3  manage.py " + ("export" if width >= 90 else ""))
     assert max(map(len, rows)) <= width
+
+
+@pytest.mark.parametrize(
+    ("fields", "claiming_command", "expected"),
+    [
+        ({"ask_reason": "options"}, "", ["its call has an option", "can lose", "leader is-leader && JOB"]),
+        ({"ask_reason": "options"}, "leader is-leader && dump", ["write: leader is-leader && dump"]),
+        ({"ask_reason": "of-a-later-version"}, "", ["another version"]),
+        ({}, "", ["another version"]),
+        ({"is_claiming": True, "may_claim": False}, "", []),
+        ({"guard": "leader-once"}, "", []),
+    ],
+)
+def test_details_say_why_a_line_only_asks_and_what_would_claim(fields, claiming_command, expected):
+    """Other lines get no such note, there or below the list."""
+    line = replace(LINE, **{"guard": "is-leader"} | fields)
+    (job,) = summarize_jobs(replace(JOBS, jobs=(JobStatus("dump", lines=(line,)),)))
+    text = render(*job_details(job, {}, {line: claiming_command}), width=200)
+    assert [part for part in expected if part not in text] == []
+    assert ("only asks" in text) == bool(list(job_notes([job]))) == bool(expected)
+    assert "every node" not in text

@@ -99,7 +99,10 @@ def test_corrected_line_resolves_finding_without_adding_others(case: Case) -> No
     mended = check_text(case.name, with_remedy(case.broken, finding), case.elections, case.host)
     assert f"crontab-{case.code}" not in {each.code for each in mended}
     before = check_text(case.name, case.broken, case.elections, case.host)
-    assert {each.code for each in mended} - {"crontab-mailed"} <= {each.code for each in before}
+    # A half-guarded line gets no note that it only asks, but may still do so after its correction.
+    assert {each.code for each in mended} - {"crontab-mailed", "crontab-only-asks"} <= {
+        each.code for each in before
+    }
 
 
 def test_crontab_finding_severity_matches_impact() -> None:

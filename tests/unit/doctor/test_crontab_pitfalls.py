@@ -54,7 +54,7 @@ def diagnose(text: str, host: CronHostEnvironment = HOST, name: str = "stdin") -
         (GUARDED + "test -x /srv/job && /srv/job", "info condition"),
         (BASH + EVERY + r"sleep $((RANDOM \% 600)); leader once a -- job", "warning minutes"),
         (EVERY + "perl -e 'sleep int(rand(3600))' && leader once a -- job", "warning minutes"),
-        (EVERY + "sleep $(shuf -i 1-600 -n 1) && leader is-leader && job", "warning minutes"),
+        (EVERY + "sleep $(shuf -i 1-600 -n 1) && leader is-leader && job", "warning minutes, info only-asks"),
         (GUARDED + "/srv/releases/20270101/job", "warning job-name"),
         (GUARDED + "LEADER_JOB=-v job", "warning job-name"),
         (GUARDED + "LEADER_JOB=a job\n" + EVERY + "leader once a -- job", "warning same-job"),

@@ -108,11 +108,13 @@ def test_guard_before_a_semicolon_is_not_joined(line):
         "G && job >log 2>&1 >&2 3>&- '>& a'",
     ],
 )
-def test_line_that_only_the_leader_runs_has_no_finding(run, line):
+def test_line_that_only_the_leader_runs_has_no_warning(run, line):
     """A warning about it would alarm a healthy cluster."""
     assert run(line, is_leader=True)
     assert not run(line, is_leader=False)
-    assert diagnose(EVERY + expand(line)) == ""
+    assert diagnose(EVERY + expand(line)) == (
+        "info only-asks" if line.startswith(("timeout", "flock")) else ""
+    )
 
 
 @pytest.mark.parametrize(

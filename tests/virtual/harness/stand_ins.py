@@ -99,7 +99,11 @@ def _choose_socket(environment, option=None) -> str:
 @replaces(host, "local_host")
 def _local_host():
     return dataclasses.replace(
-        _local_host.original(), has_program=lambda _name, _path: True, program="/usr/bin/leader", cron=DEBIAN
+        _local_host.original(),
+        has_program=lambda _name, _path: True,
+        is_other_command=lambda _paths, _user: False,
+        program="/usr/bin/leader",
+        cron=DEBIAN,
     )
 
 

@@ -17,7 +17,7 @@ from leader.guards.signal_pipe import TERMINATING_SIGNALS
 from leader.jobs.crontab.container.scheduler_context import SchedulerJobContext, scheduler_job_context
 from leader.jobs.crontab.execution.job_context import JobContext, job_context
 from leader.jobs.crontab.job_lines import LocalJobCrontabLine
-from leader.jobs.crontab.parser import PERCENT
+from leader.jobs.crontab.parser import split_input
 from leader.jobs.crontab.syntax import encode
 from leader.model.job_status import OutputTextDecoder
 
@@ -80,18 +80,7 @@ def split_command(local: LocalJobCrontabLine, option: str = "--manual") -> tuple
     text = entry.line[: entry.end]
     for edit in sorted(edits, key=lambda edit: edit.start, reverse=True):
         text = text[: edit.start] + edit.text + text[edit.end :]
-    text = text[entry.start :]
-    if not cron.percent_ends_command:
-        return text, ""
-    command, _, stdin = _translate(text, {"%": "\n"}).partition("\n")
-    if stdin and not stdin.endswith("\n"):
-        stdin += "\n"
-    escapes = {f"\\{char}": char for char in cron.escaped_characters}
-    return _translate(command, escapes), _translate(stdin, {"\\%": "%"})
-
-
-def _translate(text: str, replacements: dict[str, str]) -> str:
-    return PERCENT.sub(lambda match: replacements.get(match[0], match[0]), text)
+    return split_input(text[entry.start :], cron)
 
 
 @contextlib.contextmanager

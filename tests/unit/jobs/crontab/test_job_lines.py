@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.jobs.crontab.job_lines import read_commands
+from leader.jobs.crontab.job_lines import read_claiming_commands, read_commands, read_job_lines
 from leader.model.job_status import JobStatus
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
@@ -21,6 +21,23 @@ def test_command_is_shown_only_while_its_line_has_the_reported_schedule(
     CrontabTree(tmp_path).write(f"{schedule} root backup --all\n", LINE.file)
     job = JobStatus("backup", lines=(replace(LINE, number=1, schedule="0 2 * * *"),))
     assert list(read_commands(replace(JOBS, jobs=(job,))).values()) == expected
+
+
+def test_claiming_command_is_given_only_for_a_readable_line(tmp_path, monkeypatch):
+    """The agent reports only the reason."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    CrontabTree(tmp_path).write("@daily root leader is-leader && backup &\n", LINE.file)
+    view = replace(LINE, number=1, guard="is-leader", ask_reason="background")
+    job = JobStatus("backup", lines=(view,))
+    assert read_claiming_commands(job, [view])[view].endswith("leader is-leader && backup")
+    assert read_claiming_commands(job, []) == {}
+
+
+def test_line_is_found_by_the_name_that_it_requests(tmp_path, monkeypatch):
+    """Only the scan of all crontabs grants that name."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    CrontabTree(tmp_path).write("@daily root LEADER_JOB=dump leader is-leader && backup\n", LINE.file)
+    assert [local.guard.number for local in read_job_lines(LINE.file, JobStatus("dump"))] == [1]
 
 
 @pytest.mark.parametrize(

@@ -230,7 +230,7 @@ def test_system_crontab_protects_only_the_is_leader_line_of_an_unpermitted_user(
         (False, True),
         (False, False),
     ]
-    assert inventory.elections == inventory.elections_unknown_to_0_8 == {"default"}
+    assert inventory.elections == {"default"}
 
 
 def test_unresolved_is_leader_line_of_any_user_makes_a_system_crontab_incomplete(tree: CrontabTree) -> None:

@@ -81,6 +81,22 @@ async def test_line_of_a_user_who_may_not_run_jobs_does_not_date_the_crontabs(in
     assert statuses[0].changed_ms == statuses[1].changed_ms
 
 
+async def test_new_wrapper_in_path_of_a_line_causes_a_scan_that_ends_its_claims(inventory, tmp_path):
+    """Its runs would otherwise be reported as missed until the next regular scan."""
+    socket, wrapper = tmp_path / "leader.sock", tmp_path / "leader"
+    CrontabTree(tmp_path).write(
+        f"LEADER_SOCKET={socket}\nPATH={tmp_path}\n@daily root leader is-leader && job\n"
+    )
+    await inventory._refresh(tmp_path)
+    assert inventory.current.inventory.claiming_jobs
+    wrapper.write_text("#!/bin/sh\n")
+    wrapper.chmod(0o755)
+    assert not inventory._snapshot.is_current()
+    await inventory._refresh(tmp_path)
+    assert [line.ask_reason for line in inventory.current.inventory.lines] == ["other-command"]
+    assert inventory._snapshot.is_current()
+
+
 def test_cron_is_checked_if_all_lines_have_lost_their_guard(inventory, monkeypatch):
     """Only a running cron starts them, which decides whether their runs are missed."""
     monkeypatch.setattr(CronDaemonMonitor, "is_running", lambda _monitor: False)

@@ -1,0 +1,75 @@
+"""Rules for `is-leader` lines that only ask who leads, and so have less protection than those that claim."""
+
+import contextlib
+import re
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+
+from leader.base.files import read_limited
+from leader.doctor.cron_problem import INFO, CrontabProblem
+from leader.jobs.crontab.claiming_command import claiming_entry
+from leader.jobs.crontab.claiming_lines import resolve_claims
+from leader.jobs.crontab.command_lookup import MAX_SCRIPT_BYTES
+from leader.jobs.crontab.guarded_lines import SHELLS, local_commands, program_name, started_programs
+from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
+from leader.model.inventory import AskReason
+from leader.model.schedule import UTC
+from leader.problems.asking_lines import ASKING_IMPACT, ask_advice
+
+CODE = "crontab-only-asks"
+SCRIPT_GUARD = re.compile(
+    rb"^[^#\n]*?leader[\"}]* is-leader(?: ([A-Za-z][\w.-]*))?", re.MULTILINE | re.IGNORECASE
+)
+
+
+def check_asking_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report scheduled lines that only ask, unless they use the answer for more than a guard."""
+    lines, entries = {line.entry.number: line for line in crontab.guarded}, []
+    for line in lines.values():
+        with contextlib.suppress(UnresolvableCronLineError, ValueError):
+            # One guard is enough for a finding, and analyzing each of a long line's would take minutes.
+            entries += [guarded for _, guarded in islice(inventory_lines(crontab, line, UTC), 1)]
+    for guarded in resolve_claims(entries):
+        line, advice = lines[guarded.number], ask_advice(guarded.ask_reason)
+        # `leader once` claims by itself, and an incomplete guard is a critical finding with its own remedy.
+        is_covered = line.once_jobs or line.incomplete_guards or line.entry.schedule is None
+        if is_covered or guarded.ask_reason in ("", AskReason.USES_ANSWER):
+            continue
+        corrected = claiming_entry(crontab, line, guarded.ask_reason)
+        remedy = f"write line {guarded.number} as: {corrected.line}" if corrected else advice.remedy
+        summary = f"this line only asks who leads, because {advice.cause}"
+        yield CrontabProblem(INFO, CODE, guarded.number, summary, ASKING_IMPACT, remedy)
+
+
+def check_guards_in_scripts(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report scheduled lines without a guard whose script calls `leader is-leader`."""
+    for line in crontab.lines:
+        if line.entry.schedule and (guard := find_script_guard(line)):
+            entry, leader = line.entry, crontab.host.program or "leader"
+            command = entry.line[entry.start :]
+            is_compound = line.script and any(each.operator for each in line.script.tree.pipelines)
+            job = "{ COMMANDS; }" if is_compound else command
+            summary = "this line only asks who leads, because its guard is inside a script"
+            remedy = (
+                "if the script does nothing on followers, guard the line as well: "
+                f"{entry.line[: entry.start]}{leader} {guard} && {job}"
+            )
+            yield CrontabProblem(INFO, CODE, entry.number, summary, ASKING_IMPACT, remedy)
+
+
+def find_script_guard(line: CrontabLine) -> str:
+    """Return `is-leader [ELECTION]` if a line without a guard runs a script with that call, or else ""."""
+    for command in local_commands(line.script) if line.script and not line.is_guarded else ():
+        for program in list(started_programs(command))[-1:]:
+            # A shell's last argument is taken for its script, as in `bash -e /srv/job.sh`.
+            path = Path((command.words[-1] if program_name(program) in SHELLS else program).text)
+            with contextlib.suppress(OSError, ValueError):
+                text = read_limited(path, MAX_SCRIPT_BYTES) if path.is_absolute() and path.is_file() else b""
+                if path.name != "leader" and (match := SCRIPT_GUARD.search(text)):
+                    return f"is-leader {(match[1] or b'').decode()}".rstrip()
+    return ""
+
+
+RULES = (check_asking_lines, check_guards_in_scripts)
