@@ -4,8 +4,8 @@
 Run: leader is-leader && examples/jobs/health-check.py STATE URL…
 
 STATE is a file that the nodes share, so that the next leader does not repeat a report. cron mails the output.
-`is-leader` is enough: if a run is lost when the leader changes, the next one is a minute away. Run twice,
-it prints nothing the second time.
+`is-leader` is enough: a failed run needs no retry, since the next one is a minute away. Run twice, it
+prints nothing the second time.
 """
 
 import json

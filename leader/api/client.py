@@ -263,6 +263,8 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
 def is_leader(election: str = "default", *, timeout: float = DEFAULT_TIMEOUT_S) -> bool:
     """Return whether this node leads the election now, locating the agent as `leader is-leader` does.
 
+    This only asks, even in a cron job. To claim a scheduled run, use `once`.
+
     Raises:
         UnknownElection: the election does not exist.
         AgentUnreachable: the state is unknown; this node may still lead.

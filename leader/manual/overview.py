@@ -11,8 +11,8 @@ To run a cron job on just one of several machines, put this in each crontab:
 
     * * * * * leader is-leader && /usr/local/bin/refresh-cache
 
-Lines below SHELL=/usr/bin/leader-once need no such check. They start once
-even during a failover, and are recorded.
+Each run starts once, even during a failover. For exit codes, output and
+retries, put the lines below SHELL=/usr/bin/leader-once instead.
 
 Options:
   --version   Print the version.

@@ -116,7 +116,7 @@ def print_crontab_examples() -> None:
     program = shlex.quote(once_shell.removesuffix("-once").removeprefix("/usr/bin/"))
     print("Install the same crontab on every node. In /etc/cron.d, this line runs JOB only on the leader:")
     print(f"    * * * * *  root  {program} is-leader && JOB")
-    print("Or, to record results and start each run once even in a failover, put this above the jobs:")
+    print("Or, to also record exit codes and get alerts for failures, put this above the jobs:")
     print(f"    SHELL={once_shell}")
 
 
