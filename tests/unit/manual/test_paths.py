@@ -7,7 +7,7 @@ from tests.unit.api.fake_components import fake_router
 from tests.unit.api.fakes import FakeSource
 
 PLACEHOLDERS = {
-    r"jobs/\{job\+?\}/\w+": "jobs/JOB/ACTION",
+    r"jobs/\{job\+?\}/[\w-]+": "jobs/JOB/ACTION",
     r"\{job\}": "JOB",
     r"\{election\}": "NAME",
     r"\{node\}": "NODE",
