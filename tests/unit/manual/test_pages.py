@@ -16,6 +16,7 @@ from leader.manual.tree import CliCommandSpec, read_tree
 
 PACKAGE = Path(__file__).parents[3] / "leader"
 INTERNAL_VARIABLES = {
+    "LEADER_CRON_CALL",
     "LEADER_CRON_DUE_MS",
     "LEADER_CRON_LOG",
     "LEADER_CRON_PID",

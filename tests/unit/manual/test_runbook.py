@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader.manual.pages import CHAPTERS
-from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN
+from leader.model.inventory import NOT_RELOADED, PERSONAL_UNGUARDED, SHELL_OVERRIDDEN, SOCKET_DENIED
 from leader.redis_client.error_replies import RedisProblemKind
 
 PROJECT = Path(__file__).parents[3]
@@ -32,9 +32,8 @@ def rows(chapter: str) -> dict[str, str]:
 def test_runbook_lists_exactly_the_doctor_finding_codes() -> None:
     """These are the literal codes, the codes of non-voting instances, and those that the agent publishes."""
     written = {code for file in SOURCES for code in codes_of(file)}
-    generated = (
-        {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS | {NOT_RELOADED, SHELL_OVERRIDDEN}
-    )
+    published = {NOT_RELOADED, PERSONAL_UNGUARDED, SHELL_OVERRIDDEN, SOCKET_DENIED}
+    generated = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS | published
     assert rows("doctor").keys() == written | generated
 
 
