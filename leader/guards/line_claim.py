@@ -16,12 +16,12 @@ from leader.api.claims import (
     exchange,
 )
 from leader.base.clock import now_ns
-from leader.base.durations import MILLISECOND_NS, SECOND_NS
+from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_NS
 from leader.base.paths import CRON_CALL_VARIABLE, LINES_SUFFIX, LINES_UNKNOWN, choose_client_socket
 from leader.errors import AgentUnreachable, Refused, Undecided, suppress
 from leader.fastpath import EXIT_LEADER, EXIT_NOT_LEADER, EXIT_UNKNOWN, report_error
 from leader.guards.line_name import job_name_for_line, leading_assignments
-from leader.model.gap import DEFAULT_GAP_MS, UNCLAIMED
+from leader.model.gap import DEFAULT_GAP_MS, LINE_WAIT_END_MS, MIN_DEFAULT_WAIT_MS, UNCLAIMED
 
 UPTIME_UNIT_NS = SECOND_NS // 100
 CONFIRM_TIMEOUT_NS = SECOND_NS
@@ -67,8 +67,11 @@ def _claim(call: JobInvocation) -> int | None:
     while b's agent is down. If b leads by 2:00:20, its yes would start that run again.
     """
     call.claim_action = "line"
+    # Retry as long as `leader-once`. If the agent crashes after it has stored the claim, no other call can
+    # start this run, but this one still can when the agent returns.
+    timeout_ms = max(0, min(MIN_DEFAULT_WAIT_MS, LINE_WAIT_END_MS - call.tick_ms % MINUTE_MS))
     try:
-        decision = claim_tick(JobClaimRetryState(call, {}, DEFAULT_GAP_MS, None))["leader-claim"]
+        decision = claim_tick(JobClaimRetryState(call, {}, DEFAULT_GAP_MS, timeout_ms))["leader-claim"]
     except Refused:  # a scan has just removed the line
         return None
     except (AgentUnreachable, Undecided) as error:

@@ -23,8 +23,7 @@ from leader.jobs.claims.routes import called_at, deferred_job_response
 from leader.jobs.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.jobs.line_claims.line_list import ClaimingLineList
 from leader.jobs.line_claims.run_watcher import LineRun, LineRunWatcher, process_group
-from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX, UNCLAIMED, default_wait_ms
-from leader.model.handover import LINE_WAIT_END_MS
+from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX, LINE_WAIT_END_MS, UNCLAIMED, default_wait_ms
 from leader.model.inventory import CrontabInventory
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunState

@@ -11,6 +11,7 @@ import pytest
 from leader.api import claims
 from leader.base.clock import now_ns
 from leader.guards import line_claim
+from leader.guards.crontab_shell import MAX_WAIT_MS
 from leader.guards.line_name import job_name_for_line
 from tests.support.agents import short_directory
 from tests.support.fake_server import fake_unix_server
@@ -62,8 +63,8 @@ def call(monkeypatch):
 @pytest.fixture
 def no_wait(monkeypatch):
     """Let a call give up at once."""
-    for module in (claims, line_claim):
-        monkeypatch.setattr(module, "DEFAULT_AGENT_WAIT_MS", 0)
+    for timeout in ("DEFAULT_AGENT_WAIT_MS", "MIN_DEFAULT_WAIT_MS"):
+        monkeypatch.setattr(line_claim, timeout, 0)
 
 
 def test_granted_call_confirms_its_run_and_exits_0(call):
@@ -88,6 +89,28 @@ def test_call_without_a_decision_exits_3_despite_the_lease(call, capfd, decision
         call.answer_with(200, decision)
     assert line_claim.main([]) == 3
     assert capfd.readouterr().err.startswith("leader is-leader: unknown: ")
+
+
+@pytest.mark.parametrize(
+    ("called_ms", "outage_ms", "code"),
+    [(1000, MAX_WAIT_MS - 2000, 0), (1000, MAX_WAIT_MS + 2000, 3), (25_000, 15_000, 0), (25_000, 19_000, 3)],
+)
+def test_call_retries_as_long_as_leader_once_but_not_past_second_42(
+    call, monkeypatch, called_ms, outage_ms, code
+):
+    """The absent agent may have stored this call's claim. From second 45, a hand-over may happen."""
+    monkeypatch.setattr(claims.clock, "wall_ms", lambda: called_ms)
+    elapsed_ms = 0
+
+    async def sleep_one_second(_delay_s):
+        nonlocal elapsed_ms
+        elapsed_ms += 1000
+        if elapsed_ms == outage_ms:
+            call.answer_with(200, "yours")
+
+    monkeypatch.setattr(claims, "sleep_blocking", sleep_one_second)
+    monkeypatch.setattr(claims, "now_ns", lambda: now_ns() + elapsed_ms * 10**6)
+    assert line_claim.main([]) == code
 
 
 @pytest.mark.parametrize(("status", "decision"), [(200, "unclaimed"), (403, "")])
