@@ -16,7 +16,7 @@ import pytest
 from leader.admin.demo import chapters
 from leader.admin.demo import dev_quorum as dev
 from leader.admin.demo import local_servers as embedded
-from leader.admin.demo.crontab import ONCE, DemoTick, summarize_ticks
+from leader.admin.demo.crontab import DemoTick, summarize_ticks
 from leader.admin.demo.dev_quorum import join_dev_quorum
 from leader.admin.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
 from leader.agent.agent import Agent
@@ -260,7 +260,7 @@ class FakeDemoCluster:
     def __init__(self, *leads: ObservedLeader) -> None:
         self.leads = leads
         self.crontab = self
-        self.started, self.finished = 3, 5
+        self.started = 3
 
     def wait_for_leader(self) -> ObservedLeader:
         return ObservedLeader("a", 7)
@@ -272,14 +272,15 @@ class FakeDemoCluster:
         """Discard the message."""
 
     def wait_until(self, what: str, condition: Callable[[], bool], *_: object, **__: object) -> None:
+        self.started += 2
         assert condition(), what
 
     def pass_time(self, milliseconds: int, invariant: Callable[[], None]) -> None:
         assert milliseconds
         invariant()
 
-    def totals(self, _first: int) -> list[object]:
-        return [summarize_ticks(ONCE, [DemoTick(("a",), has_active_call=False)])]
+    def totals(self, _first: int) -> object:
+        return summarize_ticks([DemoTick(("a",), has_active_call=False)])
 
     def _query_leaders(self, _among: object) -> list[ObservedLeader]:
         return list(self.leads)

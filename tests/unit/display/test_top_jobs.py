@@ -276,7 +276,7 @@ async def test_job_table_drops_columns_and_cuts_no_cell() -> None:
     [
         (NO_MAJORITY, ["x"], "cannot disable a job without a majority"),
         (NO_MAJORITY, ["enter", "c"], "cannot clear a job without a majority"),
-        (LEADING, ["end", "x"], "is guarded by is-leader"),
+        (LEADING, ["end", "x"], "only asks who leads"),
         (LEADING, ["down", "c"], "invoices has no alert to clear"),
         (LEADING, ["u"], "web-2 is not paused"),
         (replace(LEADING, nodes=LEADING.nodes[1:2]), ["d"], "no other node can lead"),
