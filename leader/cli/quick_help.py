@@ -55,9 +55,8 @@ def is_leader(
 ) -> None:
     """Exit 0 if this node leads now, 1 if it does not, 2 if there is no such election, 3 if unknown.
 
-    In the crontab line `* * * * * leader is-leader && job`, it also claims the run, so that the job starts
-    once even during a failover. With any option, or in a script, it only asks. It prints nothing if it exits
-    0 or 1.
+    In the crontab line `* * * * * leader is-leader && job`, 0 means that it has claimed the run for this
+    node. With any option, or in a script, it only asks. It prints nothing if it exits 0 or 1.
     """
     raise NotImplementedError
 
