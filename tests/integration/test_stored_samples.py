@@ -19,7 +19,7 @@ from leader.model.schedule import YEAR_MS
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_MUTES, RELEASES_WITH_RECORDS
 from tests.integration.instances_on_servers import TIMEOUT_NS, lease_client
-from tests.samples.stored import OUTAGE, SAMPLES, read_json, without_new_keys
+from tests.samples.stored import OUTAGE, SAMPLES, UNUSED_TABLES, read_json, without_new_keys
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import operate, request, status_of
 from tests.support.polling import until
@@ -101,11 +101,16 @@ def assert_jobs_as_released(node: Node, commit: str, *, has_inventories: bool) -
     assert request(node, "/v1/job-status")[1]["storage_problem"] == ""
 
 
+def used_records(records: dict[str, str]) -> dict[str, str]:
+    """Return a hash of records by path, without the tables that no agent reads any more."""
+    return {path: value for path, value in records.items() if not path.startswith(UNUSED_TABLES)}
+
+
 def wait_for_stored_records(server: redis.Redis, commit: str) -> None:
     """Wait until the server has every record of the samples, unchanged."""
     stored = read_json(commit, "redis.json")
     for name in ("records", "record-stamps"):
-        key, expected = f"leader:{CLUSTER}:{name}", stored[name].items()
+        key, expected = f"leader:{CLUSTER}:{name}", used_records(stored[name]).items()
         until(
             lambda key=key, expected=expected: server.hgetall(key).items() >= expected, f"{key} is restored"
         )
@@ -113,11 +118,10 @@ def wait_for_stored_records(server: redis.Redis, commit: str) -> None:
 
 @each_release
 def test_agent_opens_a_released_state_directory(cluster: Cluster, server: redis.Redis, commit: str) -> None:
-    """It shows the jobs, leaderships and uncertain runs, and restores the empty server."""
+    """It shows the jobs and leaderships, and restores the empty server."""
     node, responses = start_on_state_directory(cluster, commit), read_json(commit, "api.json")
     wait_for_stored_records(server, commit)
     assert_jobs_as_released(node, commit, has_inventories=False)
-    assert_same(request(node, "/v1/uncertain-runs")[1], responses["/v1/uncertain-runs"])
     ended = [entry for entry in responses["/v1/history"]["leaderships"] if entry["ended"]]
     leaderships = request(node, "/v1/history")[1]["leaderships"]
     by_term = {(entry["election"], entry["term"]): entry for entry in leaderships}
@@ -133,7 +137,7 @@ def test_new_agent_opens_released_redis_data(cluster: Cluster, server: redis.Red
         server.hset(f"leader:{CLUSTER}:{name}", mapping=values)
     node.start()
     file, stamps = node.state / f"records-{CLUSTER}.log", hashes["record-stamps"]
-    lines = {f"{path} {stamps[path]} {text}" for path, text in hashes["records"].items()}
+    lines = {f"{path} {stamps[path]} {text}" for path, text in used_records(hashes["records"]).items()}
     until(lambda: file.exists() and lines <= set(file.read_text().splitlines()), "all records are saved")
 
     def inventories() -> dict[str, Any]:

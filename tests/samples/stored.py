@@ -41,6 +41,8 @@ BOOT_ID = "00000000-0000-0000-0000-000000000000"
 """Replaces the boot id of the machine that generated the samples."""
 PASSWORD = "sample-password"
 SERVER_ADDRESS = "10.0.0.11"
+UNUSED_TABLES = ("is-leader-checks/", "is-leader-lines/")
+"""Versions 0.3 to 0.9 stored these tables."""
 
 
 def read_json(commit: str, name: str) -> Any:

@@ -93,6 +93,7 @@ from tests.samples.stored import (
     SAMPLES,
     SERVER_ADDRESS,
     SPLIT,
+    UNUSED_TABLES,
     read_json,
     without_new_keys,
 )
@@ -141,8 +142,6 @@ SCHEMAS = {
     "0.9.0": SCHEMAS_0_8,
 }
 """The tables of shared records in each version."""
-UNUSED_TABLES = ("is-leader-checks/", "is-leader-lines/")
-"""Versions 0.3 to 0.9 stored these tables."""
 REMOVED_KIND = "uncertain-runs"
 """Versions 0.2 to 0.9 stored alerts of this kind."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
