@@ -1,7 +1,6 @@
 """`leader status` as a whole: a summary that fits one screen on a terminal, and all tables in a pipe."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from leader.base.plurals import MAX_LISTED_NAMES, format_server_share, list_names
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeriodView, NodeView
@@ -45,7 +44,6 @@ def terminal_status(
     view, footer = verdict.view, headline(verdict.view)._replace(style="dim")
     if verdict.is_pending:
         return [*verdict_lines(verdict), footer]
-    verdict = replace(verdict, short_names={job.status.job: job.displayed_name for job in jobs})
     cluster: list[OutputPart] = []
     if view.tolerates >= 0:
         cluster += *_node_lines(view), cell(describe_servers(view))

@@ -1,7 +1,7 @@
 """The sentences and colours in which the screens show a verdict."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 from itertools import groupby
 from typing import NamedTuple
@@ -76,7 +76,6 @@ def verdict_messages(
         for problem in listed:
             command = "" if problem.properties.shows_command else printable(problem.command)
             text = describe_problem(problem, verdict.report.now_ms)
-            text = with_short_names(text, verdict.short_names) if kind == ProblemKind.LOST_RUNS else text
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
             messages.append(VerdictMessage(severity_of(problem), text, command, problem, details))
         if more := len(problems) - len(listed):
@@ -86,11 +85,6 @@ def verdict_messages(
             )
             messages.append(VerdictMessage(severity_of(problems[-1]), f"and {rest}"))
     return list({message.text: message for message in messages}.values())
-
-
-def with_short_names(text: str, short_names: Mapping[str, str]) -> str:
-    """Name the jobs in a sentence as the job list does. The sentence must not contain a command."""
-    return re.sub(r"[\w.-]+", lambda word: short_names.get(word[0], word[0]), text) if short_names else text
 
 
 def _server_faults(verdict: Verdict) -> tuple[str, ...]:

@@ -101,7 +101,7 @@ class MainView(Vertical):
         state = self._state
         update_if_changed(self._notification, Text(status_line, "bold"))
         self._notification.display = bool(status_line)
-        view, verdict, jobs = state.status_at(now), state.displayed_verdict(), state.listed_jobs()
+        view, verdict, jobs = state.status_at(now), state.verdict, state.listed_jobs()
         if view is None or verdict is None:
             return
         layout = self._arrangement = self._arrangement.updated(self.app.size, view, len(jobs))

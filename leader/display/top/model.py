@@ -63,7 +63,6 @@ class DashboardStateCache:
     _labelled_lines: object = None
     _job_list: Mapping[str, JobStatusPresenter] = field(default_factory=dict)
     _job_list_inputs: object = None
-    _short_names: Mapping[str, str] = field(default_factory=dict)
     _runs: Mapping[tuple[str, str], Sequence[JobRunSummary]] = field(default_factory=dict)
 
     def update_history(self, document: Mapping[str, Any], now: int) -> None:
@@ -144,14 +143,8 @@ class DashboardStateCache:
         if inputs != self._job_list_inputs:
             jobs = with_labels(summarize_jobs(*inputs), self._labels)
             self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}
-            self._short_names = {job.status.job: job.short_name for job in jobs if job.short_name}
             self._job_list_inputs = inputs
         return self._job_list
-
-    def displayed_verdict(self) -> Verdict | None:
-        """Return the verdict, which names the jobs as their list does."""
-        self.listed_jobs()
-        return self.verdict and replace(self.verdict, short_names=self._short_names)
 
     def add_event(self, event: StreamEvent) -> None:
         """Add an event from the agent to the dashboard's event log, which is ordered newest first."""

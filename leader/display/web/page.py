@@ -1,12 +1,11 @@
 """The web page's document: the verdict and who leads, followed by the overview or by one job."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.base.plurals import MAX_LISTED_NAMES
 from leader.display.formatting import NOTE_STYLE, cell
-from leader.display.job_list import short_names
 from leader.display.jobs import cluster_warnings
 from leader.display.local_time import local_time
 from leader.display.verdict import SEVERITY_COLOURS, verdict_messages
@@ -55,24 +54,21 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
 
 def _verdict_paragraphs(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     """Describe the problems. Only the worst problem is bold and has its command."""
-    names = short_names(data.jobs.jobs) if data.problems.problems else {}
-    messages = verdict_messages(replace(data.verdict, short_names=names))
+    messages = verdict_messages(data.verdict)
     for message in messages:
         if message.problem is None:
             yield element("p", message.text, class_="remedy dim")
             continue
         is_worst = message is messages[0]
         style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
-        text = _with_links(message.problem, message.terminal_text(data.view), data, query, names)
+        text = _with_links(message.problem, message.terminal_text(data.view), data, query)
         yield element("p", text, class_=style)
         yield from (element("p", detail, class_="remedy") for detail in message.details)
         if is_worst and message.command:
             yield element("p", "run ", element("code", message.command), class_="remedy")
 
 
-def _with_links(
-    problem: Problem, text: str, data: WebPageData, query: WebPageQuery, names_shown: Mapping[str, str]
-) -> str:
+def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQuery) -> str:
     """Link a problem to its jobs: where its sentence names them, or else after it."""
     at_line = (
         job.job
@@ -81,8 +77,9 @@ def _with_links(
         if f"{line.file}:{line.number}" == problem.location
     )
     names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
-    shown = {names_shown.get(name, name): name for name in names[:MAX_LISTED_NAMES]}
-    links = {text: element("a", cell(text).text, href=query.job_url(name)) for text, name in shown.items()}
+    links = {
+        name: element("a", cell(name).text, href=query.job_url(name)) for name in names[:MAX_LISTED_NAMES]
+    }
     any_name = "|".join(map(re.escape, links))
     words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w-])", text)]
     return join([*words, *(part for link in links.values() for part in (" → ", link))])

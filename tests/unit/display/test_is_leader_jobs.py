@@ -70,17 +70,17 @@ def test_command_that_equals_another_jobs_name_does_not_replace_the_generated_na
     assert (plain.name().text, plain.label.text) == (PLAIN_JOB.job, "")
 
 
-async def test_warning_names_the_job_as_the_table_does() -> None:
-    """The page still links to the exact name."""
+async def test_warning_has_the_exact_name_that_job_clear_needs() -> None:
+    """Only the table drops the hash."""
     verdict, jobs = Verdict(THREE, ProblemReport("a", WALL_MS, (LOST,))), summarize_jobs(REPORT, [LOST])
     agent = FakeAgent(THREE)
     agent.job_report, agent.problems = REPORT, (LOST,)
     async with top(agent) as pilot:
-        await shows(pilot, "job python3 missed a run")
+        await shows(pilot, f"job {LOST.message}")
         texts = [screen(pilot), render(*terminal_status(verdict, jobs, None), *job_notes(jobs), width=200)]
     for text in (*texts, re.sub("<[^>]*>", "", page((LOST,)))):
-        assert ("python3 missed a run" in text, PLAIN_JOB.job in text) == (True, False)
-    assert f'job <a href="?job={PLAIN_JOB.job}">python3</a> missed' in page((LOST,))
+        assert LOST.message in text
+    assert f'job <a href="?job={PLAIN_JOB.job}">{PLAIN_JOB.job}</a> missed' in page((LOST,))
     assert PLAIN_JOB.job in render(*piped_status(verdict, jobs, None), width=None)
 
 
@@ -107,3 +107,10 @@ async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() ->
         assert re.search(r"python3 +• +ended +52s .*web-1", text), text
     assert "succe" not in render(*job_state_lines(jobs[0]), width=100)
     assert describe_run("dump", run).startswith("dump ended on web-1 after 900ms")
+
+
+def test_note_about_a_personal_job_has_its_name_instead_of_its_alias() -> None:
+    """The alert about it has only the line, and sends its reader to this list."""
+    missed = replace(LOST, kind="missed", fault="crontabs/guest:3 was missed")
+    text = render(*job_notes(summarize_jobs(REPORT, [missed])), width=200)
+    assert f"{PLAIN_JOB.job} was missed" in text
