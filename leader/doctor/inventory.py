@@ -5,20 +5,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from leader.base.capacity import MAX_LINES
-from leader.base.setting_commands import add_job_user_command
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.model.inventory import (
     LOCAL_SCAN_ERRORS,
     LOCALTIME,
     NOT_RELOADED,
-    CronGuardCommand,
     CrontabIssue,
     GuardedCrontabLine,
     IncompleteScanReason,
 )
 from leader.model.job_status import CommandDifference
 from leader.problems.node_problems import describe_scan_error
-from leader.problems.safeguard_rules import UNPROTECTED_LINE_IMPACT
 
 SCAN_REMEDIES: Mapping[str, str] = {
     IncompleteScanReason.UNREADABLE: (
@@ -52,7 +49,6 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
         findings += [_incomplete(nodes, issue, uses_cron=uses_cron) for issue in issues]
         unloaded = (finding["file"] for finding in inventory["findings"] if finding["code"] == NOT_RELOADED)
         findings += [_not_reloaded(nodes, path) for path in unloaded]
-        findings += _check_users(nodes, inventory)
     return [*findings, *_check_time_zones(document)]
 
 
@@ -98,24 +94,6 @@ def _not_reloaded(nodes: str, path: str) -> DoctorFinding:
         f"cron may still {earlier}; these jobs are not caught up, and their calls cause no hand-over",
         "restart cron there, and add that restart to the deploy",
     )
-
-
-def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFinding]:
-    """Report the first line that only asks in the own crontab of each user who is not in [jobs] users."""
-    lines = [
-        line
-        for line in inventory["lines"]
-        if line["guard"] == CronGuardCommand.IS_LEADER
-        and not (_is_protected(line) or line.get("is_claiming"))
-    ]
-    for user, line in sorted({line["user"]: line for line in reversed(lines)}.items()):
-        yield DoctorFinding(
-            FindingSeverity.INFO,
-            "crontab-user-unprotected",
-            f"{line['file']}:{line['number']} on {nodes}: the user {user} is not in [jobs] users",
-            f"this user's job runs, but {UNPROTECTED_LINE_IMPACT}",
-            f"to protect them, run on every node: {add_job_user_command(user)}",
-        )
 
 
 def _is_protected(line: Mapping[str, Any]) -> bool:

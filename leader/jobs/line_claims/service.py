@@ -30,7 +30,7 @@ from leader.model.runs import JobKey, RunState
 
 MAX_JOBS_FOR_NEW_PERSONAL_LINE = MAX_LINES // 2
 """With more jobs, a new personal line only asks. Each edit makes a new job, which could evict others."""
-MAX_WATCHED_FOR_PERSONAL_LINE = MAX_JOBS // 8
+MAX_WATCHED_FOR_PERSONAL_LINE = MAX_LINES // 8
 """With more running jobs, a personal line's run ends at its start. Each takes a file descriptor."""
 
 LineHandler = Callable[[JobClaimRequest, PeerCredentials], HttpResponse]
