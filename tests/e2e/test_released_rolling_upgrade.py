@@ -1,0 +1,120 @@
+"""A rolling upgrade from the previous release, while real crons run `is-leader` lines every minute.
+
+It follows the changelog: one node at a time, the followers first and the leader last.
+"""
+
+import json
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from leader import __version__
+from tests.e2e.installed import build_wheel, run
+from tests.e2e.released import PREVIOUS_VERSION, Release, install_release
+from tests.integration.long_leases import seed_released_lease
+from tests.support.cron_cluster import CronCluster, CronNode, cron_cluster, needs_cron_cluster
+from tests.support.job_api import problem_kinds, request
+from tests.support.polling import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), needs_cron_cluster, pytest.mark.timeout(1200)]
+
+SYSTEM_CRONTAB = """\
+* * * * * root leader is-leader && record root
+* * * * * www-data leader is-leader && record system
+* * * * * root test -d /tmp && leader is-leader && record asks
+"""
+PERSONAL_CRONTAB = "* * * * * leader is-leader && record personal\n"
+JOBS = ("root", "system", "asks", "personal")
+AFTER_STARTS_S = 15
+"""By this second of a minute, the jobs have started. Pip then has the rest of the minute."""
+QUIET_MINUTES = 5
+"""The schedule check reports a run 2 minutes after it was due, and the alert may be held back for 80 s."""
+
+
+@dataclass
+class RollingUpgrade:
+    """Three nodes with an alert command. Each has its own installation of the previous release."""
+
+    cluster: CronCluster
+    installations: dict[str, Release]
+    wheel: Path
+    notifications: Path
+
+    def install(self, node: CronNode) -> None:
+        """Replace a node's installation, which its crontab lines use at once."""
+        pip = [sys.executable, "-m", "pip", "--python", self.installations[node.name].python, "install"]
+        run([*pip, "--no-deps", "--no-index", str(self.wheel)])
+
+    def run_one_minute(self) -> int:
+        """Wait until the next minute's jobs have started, check that no node has a problem, and return it."""
+        minute = self.cluster.next_minute()
+        self.cluster.sleep_until(minute, AFTER_STARTS_S)
+        problems = {name: problem_kinds(node) for name, node in self.cluster.nodes.items()}
+        assert not any(problems.values()), (problems, self.cluster.logs())
+        return minute
+
+
+@pytest.fixture
+def upgrade(tmp_path: Path) -> Iterator[RollingUpgrade]:
+    """Provide the cluster, in which nothing has started."""
+    wheel = build_wheel(tmp_path / "wheel")
+    with cron_cluster(names="") as cluster:
+        notifications = cluster.directory / "notifications"
+        notifications.touch()
+        command = f'echo "$LEADER_TEXT" >> {notifications}'
+        more = f"[jobs]\non_trouble = {json.dumps([command])}"
+        cluster.settings = replace(cluster.settings, lease="10s", more=more)
+        installations = {}
+        for name in "abc":
+            (tmp_path / name).mkdir()
+            release = installations[name] = install_release(tmp_path / name)
+            node = cluster.add(name, programs=release.programs)
+            node.program = release.command
+            node.write_crontab(SYSTEM_CRONTAB)
+            node.machine.add_for_user("daemon", PERSONAL_CRONTAB)
+        seed_released_lease(cluster.quorum)
+        yield RollingUpgrade(cluster, installations, wheel, notifications)
+
+
+def restart(node: CronNode) -> None:
+    """Stop the agent, which hands over if it leads, and start it again."""
+    assert node.stop() == 0
+    node.start()
+
+
+@pytest.mark.parametrize("load_new_code", [CronNode.reload, restart])
+def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
+    upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None]
+) -> None:
+    """Each mix of versions runs the lines for a minute. In the end, three of the four claim their runs."""
+    cluster = upgrade.cluster
+    leader = cluster.start(minute_in_s=40)
+    first_minute = upgrade.run_one_minute()
+    for node in (*cluster.others(leader), leader):
+        assert leader.leads()
+        assert node.status()["version"].startswith(PREVIOUS_VERSION)
+        upgrade.install(node)
+        load_new_code(node)
+        assert node.status()["version"].startswith(__version__)
+        upgrade.run_one_minute()
+    for _ in range(QUIET_MINUTES):
+        last_minute = upgrade.run_one_minute()
+
+    minutes = {
+        job: [start.minute for start in cluster.runs(job) if start.minute >= first_minute] for job in JOBS
+    }
+    assert minutes == {job: list(range(first_minute, last_minute + 1)) for job in JOBS}, cluster.logs()
+    assert upgrade.notifications.read_text() == ""
+    for node in cluster.nodes.values():
+        health = node.query("health")
+        assert health.code == 0, health
+        assert node.machine.subjects() == [], node.machine.mail_file.read_text()
+        recent = sorted(job["recent"] for job in request(node, "/v1/job-status")[1]["jobs"])
+        assert recent == [[], *[["ended"] * (1 + QUIET_MINUTES)] * 3]
+
+    # An alert would have arrived.
+    assert leader.run("config", "test-alert").code == 0
+    until(upgrade.notifications.read_text, "the test alert arrives")
