@@ -23,7 +23,7 @@ from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.job_status import JobDisableRecord
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.runs import JobKey, RunRecord
+from leader.model.runs import JobKey, RunRecord, is_line_run
 
 
 @immutable
@@ -52,6 +52,8 @@ def check_crontabs(miss: UnconfirmedMiss, nodes: Mapping[str, NodeCronSnapshot])
     run, own = miss.run, nodes[miss.run.node]
     if is_false_miss(miss.job_key, run.tick_ms, own, nodes.get(miss.leader)):
         return None
+    if _is_personal_line_that_leader_lacks(miss, own, nodes.get(miss.leader)):
+        return None
     # An alert about a run that did start would invite a second one.
     if any(node.ran_unguarded(miss.job_key, run.tick_ms) for node in nodes.values()):
         return None
@@ -61,6 +63,21 @@ def check_crontabs(miss: UnconfirmedMiss, nodes: Mapping[str, NodeCronSnapshot])
     # The call may have come before the first scan had ended.
     in_crontab = miss.in_crontab or bool(own.job_lines(*miss.job_key))
     return replace(miss, needs_crontab_check=False, repeats_ms=repeats_ms, in_crontab=in_crontab)
+
+
+def _is_personal_line_that_leader_lacks(
+    miss: UnconfirmedMiss, own: NodeCronSnapshot, leader: NodeCronSnapshot | None
+) -> bool:
+    """Return whether the call of a personal line has waited only because it knew an outdated crontab.
+
+    The line is edited on leader a at 1:59:58, which runs it at 2:00 under its new name. Node b learns of that
+    edit at 2:00:03, when its call of the old name is already waiting. `is_false_miss` cannot tell, since it
+    sees only protected lines.
+    """
+    is_protected = miss.in_crontab or bool(own.job_lines(*miss.job_key))
+    if is_protected or not is_line_run(miss.run.nonce) or leader is None or leader.inventory is None:
+        return False
+    return miss.job_key not in leader.inventory.claiming_jobs
 
 
 def check_history(

@@ -8,7 +8,7 @@ from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.jobs.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
 from leader.jobs.missed_runs.schedule_check import DRIFT_PERIOD_MS
-from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
@@ -223,3 +223,29 @@ def test_waiting_is_leader_call_is_no_miss_if_the_leaders_line_only_asks(*, does
     lines = {"a": replace(line, is_claiming=does_leader_claim), "b": line}
     nodes = {name: NodeCronSnapshot(name, inventory=CrontabInventory((own,))) for name, own in lines.items()}
     assert bool(check_crontabs(miss_at(START_MS), nodes)) == does_leader_claim
+
+
+@pytest.mark.parametrize(
+    ("leaders_job", "in_crontab", "is_missed"),
+    [("pay", False, True), ("edited", False, False), ("edited", True, True)],
+    ids=["same line", "edited line", "removed system line"],
+)
+def test_personal_line_is_missed_only_if_the_leader_has_it(
+    leaders_job: str, *, in_crontab: bool, is_missed: bool
+) -> None:
+    """The leader has only a personal line, and the follower's line is gone by the end of the wait."""
+    line = GuardedCrontabLine(
+        leaders_job,
+        guard=CronGuardCommand.IS_LEADER,
+        user="alice",
+        file="/var/spool/cron/crontabs/alice",
+        may_claim=False,
+        is_claiming=True,
+    )
+    nodes = {
+        "a": NodeCronSnapshot("a", inventory=CrontabInventory((line,))),
+        "b": NodeCronSnapshot("b", inventory=CrontabInventory()),
+    }
+    miss = miss_at(START_MS)
+    miss = replace(miss, run=replace(miss.run, nonce=f"{LINE_NONCE_PREFIX}1"), in_crontab=in_crontab)
+    assert bool(check_crontabs(miss, nodes)) == is_missed
