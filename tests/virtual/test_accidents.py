@@ -340,5 +340,7 @@ def test_every_mutation_still_matches_the_source():
 @pytest.mark.parametrize("limit", [*Limit, *ChainLimit], ids=lambda limit: limit.name)
 def test_each_exception_quotes_the_manual(limit):
     """A limit that is removed there must not go on excusing failures here."""
-    page = "promises.md" if isinstance(limit, ChainLimit) else "rare-cases.md"
-    assert limit in " ".join((PROJECT / "leader/manual/guide" / page).read_text().split())
+    pages = (
+        (PROJECT / "leader/manual/guide" / page).read_text() for page in ("promises.md", "rare-cases.md")
+    )
+    assert any(limit in " ".join(text.split()) for text in pages)

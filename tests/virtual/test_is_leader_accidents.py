@@ -1,50 +1,74 @@
-"""With only `is-leader` lines, `leader health` shows every lost run, and planned work causes no warning.
+"""A cluster with only plain `leader is-leader && JOB` lines keeps the promises of `leader-once`.
 
-`accidents/is_leader_play.py` states the promise. The lines are root's, or an unpermitted user's.
+The accidents, the routine work and the checker are those of `test_accidents.py`. The lines are root's,
+www-data's in /etc/cron.d, or in a personal crontab.
 """
 
 import pytest
 
-from tests.support.processes import PROJECT
-from tests.support.variants import VARIANT
-from tests.virtual.accidents.is_leader_play import (
-    HUNG_CRON_LIMIT,
-    PERIOD_MINUTES,
-    IsLeaderCluster,
-    play_is_leader_accident,
+from tests.support.variants import VARIANT, variants
+from tests.virtual.accidents.play import (
+    TIMINGS,
+    play_accidents,
+    play_routine,
+    start_workload,
+    traces_of_routine_work,
+    wait_for_inspection,
 )
-from tests.virtual.accidents.play import TIMINGS
-from tests.virtual.accidents.tables import ACCIDENTS, Target
+from tests.virtual.accidents.summaries import misleading_summaries
+from tests.virtual.accidents.tables import ACCIDENTS, ROUTINES, Target
 from tests.virtual.accidents.violations import Rule
+from tests.virtual.accidents.workload import PLAIN_WORKLOADS
 from tests.virtual.harness.mutants import matches_source, mutated
 
 pytestmark = pytest.mark.timeout(900)
 
-USERS = ("root", "nobody")
 INAPPLICABLE = ("second_shell", "failing_alert_command")
-"""The cluster has neither `leader-once` nor an alert command."""
+"""These need a `leader-once` line: to lose its guard, or to fail so that an alert is due."""
+ONLY_IN_CRON_D = (
+    "crontab_typo",
+    "crontab_mode",
+    "reboot_with_crontab_fault",
+    "dated_crontab_copy",
+    "stale_cron",
+)
+"""The command `crontab` rejects a typo, and sets the name, mode and time of a personal crontab itself."""
 ALSO_ON_THE_LEADER = ("stopped_cron", "crontab_typo", "power_cut")
+QUICK_CASES = {("crashed_agent", "personal"), ("hung_cron", "root"), ("power_cut", "www-data")}
 
 
 def cases():
     """Yield each accident. The stage `variants` has those with an unusual target or timing."""
     for name, accident in ACCIDENTS.items():
-        targets = dict.fromkeys((accident.target, Target.LEADER, Target.FOLLOWER, Target.ALL))
-        for target in targets if name not in INAPPLICABLE else ():
-            is_usual = target == accident.target or (target == Target.LEADER and name in ALSO_ON_THE_LEADER)
-            for timing in TIMINGS:
-                if is_usual and timing == accident.timing:
-                    yield from (
-                        pytest.param(name, target, timing, it, marks=pytest.mark.slow) for it in USERS
-                    )
-                else:
-                    yield pytest.param(name, target, timing, "nobody", marks=VARIANT)
+        for kind, workload in PLAIN_WORKLOADS.items():
+            if name in INAPPLICABLE or (workload.owner and name in ONLY_IN_CRON_D):
+                continue
+            for target in dict.fromkeys((accident.target, Target.LEADER, Target.FOLLOWER, Target.ALL)):
+                is_usual = target == accident.target or (
+                    target == Target.LEADER and name in ALSO_ON_THE_LEADER
+                )
+                is_quick = target == accident.target and (name, kind) in QUICK_CASES
+                for timing in TIMINGS:
+                    usual_marks = [] if is_quick else [pytest.mark.slow]
+                    marks = usual_marks if is_usual and timing == accident.timing else VARIANT
+                    yield pytest.param(name, target, timing, kind, marks=marks)
 
 
-@pytest.mark.parametrize(("name", "target", "timing", "user"), list(cases()))
-def test_every_lost_run_shows_in_health_on_every_node(cluster, name, target, timing, user):
-    """No run starts twice either."""
-    assert play_is_leader_accident(cluster, user, {name: target}, TIMINGS[timing]) == []
+@pytest.mark.parametrize(("name", "target", "timing", "kind"), list(cases()))
+def test_accident_breaks_no_promise(cluster, name, target, timing, kind):
+    """Its notifications can also be understood from their first words."""
+    assert play_accidents(cluster, {name: target}, TIMINGS[timing], workload=PLAIN_WORKLOADS[kind]) == []
+    assert list(misleading_summaries(cluster.alerts.received)) == []
+
+
+@pytest.mark.parametrize(
+    "timing", [pytest.param("short", marks=pytest.mark.slow), pytest.param("long", marks=VARIANT)]
+)
+@pytest.mark.parametrize("kind", ["root", "personal", *variants(["www-data"])])
+@pytest.mark.parametrize("routine", ROUTINES)
+def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routine, kind, timing):
+    """It begins just before the jobs are due, or while one is running."""
+    assert play_routine(cluster, ROUTINES[routine], TIMINGS[timing], PLAIN_WORKLOADS[kind]) == []
 
 
 def reboot(machine) -> None:
@@ -82,14 +106,15 @@ OFFSETS_S = (-12, -4, -2.5, -0.5, 0, 1.05, 2, 9, 11)
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("kind", ["www-data", *variants(["root", "personal"])])
 @pytest.mark.parametrize("role", [Target.LEADER, Target.FOLLOWER])
 @pytest.mark.parametrize("work", PLANNED_WORK)
-def test_planned_work_around_the_due_second_costs_no_run_and_raises_no_warning(cluster, work, role):
+def test_planned_work_around_the_due_second_costs_no_run_and_raises_no_warning(cluster, work, role, kind):
     """The clocks are 1.8 s apart. Each turn waits for `leader health`, as the manual says."""
-    observed = IsLeaderCluster(cluster, "nobody")
+    checker = start_workload(cluster, PLAIN_WORKLOADS[kind])
     for machine, skew_s in zip(cluster.machines, (-0.9, 0, 0.9), strict=True):
         machine.step_clock(skew_s)
-    cluster.job("poll").duration_s = 3
+    cluster.job("sync").duration_s = 3
     for turn, offset_s in enumerate(OFFSETS_S):
         (machine,) = role.machines(cluster)
         cluster.wait_until(f"02:{2 * turn}:{offset_s}")
@@ -98,45 +123,46 @@ def test_planned_work_around_the_due_second_costs_no_run_and_raises_no_warning(c
             lambda: all(it.run("leader health").result == 0 for it in cluster.machines), step_s=5
         )
     cluster.wait(minutes=1)
-    assert {count for program in PERIOD_MINUTES for count in observed.starts_by_run(program).values()} == {1}
+    wait_for_inspection(cluster)
+    assert traces_of_routine_work(cluster, checker) == []
     assert [machine.problems() for machine in cluster.machines] == [[], [], []]
 
 
 MUTANTS = [
     (
-        Rule.OK_WITHOUT_JOBS,
-        "stopped_cron:leader:short",
-        "leader/model/inventory.py",
-        "return self.may_claim or (self.guard",
-        "return self.may_claim or (False and self.guard",
+        Rule.NOT_STARTED,
+        "crashed_agent:leader:short:www-data",
+        "leader/guards/line_claim.py",
+        "if job := _find_job(",
+        "if job := '' and _find_job(",
+    ),
+    (
+        Rule.NOT_STARTED,
+        "stopped_cron:leader:short:personal",
+        "leader/jobs/cron_failover/personal_lines.py",
+        "CronReadiness.NO_DAEMON",
+        "CronReadiness.UNKNOWN",
+    ),
+    (
+        Rule.REPEATED,
+        "stopped_cron:follower:short:root",
+        "leader/guards/line_claim.py",
+        'decision != "yours"',
+        'decision == "missed"',
     ),
     (
         Rule.UNREPORTED,
-        "crontab_typo:all:short",
-        "leader/jobs/missed_runs/service.py",
-        "        self._report_ignored_lines(now_ms)\n",
-        "",
+        "stopped_cron:all:short:www-data",
+        "leader/jobs/missed_runs/schedule_check.py",
+        "or _may_have_asked(run, sources, history)",
+        "or any(line.is_claiming for line in sources.values())",
     ),
     (
-        Rule.JOB_SHOWN_FINE,
-        "stopped_cron:all:short",
-        "leader/jobs/missed_runs/is_leader_results.py",
-        "if each.election == election and _covers(each, due_ms)]",
-        "if False]",
-    ),
-    (
-        Rule.JOB_SHOWN_FINE,
-        "stopped_cron:all:long",
-        "leader/jobs/missed_runs/is_leader_results.py",
-        "if checkpoint.checked_ms < due_ms:",
-        "if False:",
-    ),
-    (
-        Rule.UNREPORTED,
-        "crashed_agent:leader:short",
-        "leader/jobs/crontab/inventory_lines.py",
-        "is_on_time = not SLEEP.search(before)",
-        "is_on_time = is_first",
+        Rule.WRONG_RUN_LOG,
+        "refused_configuration:leader:short:root",
+        "leader/jobs/line_claims/run_watcher.py",
+        "            self._report_end(line_run)\n\n        if not watch_process",
+        "\n        if not watch_process",
     ),
 ]
 """A rule, an accident, and a bug that breaks the rule in that accident."""
@@ -147,17 +173,14 @@ MUTANTS = [
 def test_checker_detects_a_mutant(cluster, row):
     """A rule that never fires would prove nothing."""
     rule, case_name, *mutant = row
-    accident, target, timing = case_name.split(":")
+    accident, target, timing, kind = case_name.split(":")
     with mutated(*mutant):
-        violations = play_is_leader_accident(cluster, "nobody", {accident: Target(target)}, TIMINGS[timing])
+        violations = play_accidents(
+            cluster, {accident: Target(target)}, TIMINGS[timing], workload=PLAIN_WORKLOADS[kind]
+        )
     assert rule in {violation.rule for violation in violations}
 
 
 def test_every_mutation_still_matches_the_source():
     """They must follow a rename."""
     assert [row for row in MUTANTS if not matches_source(*row[2:])] == []
-
-
-def test_exception_for_a_hung_cron_quotes_the_manual():
-    """A limit that is removed there must not go on excusing failures here."""
-    assert HUNG_CRON_LIMIT in " ".join((PROJECT / "leader/manual/guide/rare-cases.md").read_text().split())

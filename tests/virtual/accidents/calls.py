@@ -5,6 +5,7 @@ import signal
 from dataclasses import dataclass
 from math import inf
 
+from leader.base.durations import MINUTE_MS
 from tests.virtual.harness.process import Process
 from tests.virtual.harness.shell import Start
 
@@ -13,9 +14,10 @@ TERMINATED = 128 + signal.SIGTERM
 
 @dataclass(frozen=True)
 class GuardCall:
-    """One call of `leader-once`, and the start of its command if there was one."""
+    """One call of `leader-once` or of a plain line, and the start of its command if there was one."""
 
     guard: Process
+    """For a plain line, its shell."""
     start: Start | None
 
     @property
@@ -40,9 +42,26 @@ class GuardCall:
         return self.guard.is_suspended and not self.guard.is_running  # it was killed
 
 
+def is_from_plain_line(start: Start) -> bool:
+    """Return whether `leader is-leader` has allowed a start."""
+    return "leader is-leader && " in " ".join(start.process.parent.argv)
+
+
+def claimed_tick_ms(start: Start) -> int:
+    """Return the time of the run that a start belongs to, or 0 if its line had no guard.
+
+    A plain line gives its job no `LEADER_TICK`. Its run is dated by the minute in which cron called it.
+    """
+    if is_from_plain_line(start):
+        return start.process.parent.started_ms // MINUTE_MS * MINUTE_MS
+    return start.tick_ms
+
+
 def guards(cluster, jobs) -> list[Process]:
     """Return the process of every scheduled or late call of these jobs, including those that have ended."""
-    command = re.compile(rf"/usr/bin/leader-once (--late=\d+ \S+ )?-c LEADER_JOB=({'|'.join(jobs)}) ")
+    names = "|".join(jobs)
+    once = rf"/usr/bin/leader-once (--late=\d+ \S+ )?-c LEADER_JOB=({names}) "
+    command = re.compile(rf"{once}|/bin/sh -c leader is-leader && ({names})\b")
     return [it for it in cluster.loop.processes.values() if command.match(" ".join(it.argv))]
 
 

@@ -1,7 +1,8 @@
 """The product's promise, judged from outside: by the jobs that started, the alerts, and the displays.
 
 1. No guarded run starts twice.
-2. Each due run starts once and succeeds, or an alert covers it. After the repair, jobs start again.
+2. Each due run starts once and succeeds, or an alert covers it. It must start if any node has no fault
+   around its due time. After the repair, jobs start again.
 3. While jobs cannot start, alerts cannot be sent, or no node could take over, the verdict is not OK for
    longer than the documented delay, and no such job is shown as fine. A node is no spare if it is
    unhealthy, or paused without `--for`.
@@ -11,7 +12,9 @@
 7. After the repair, the verdict returns to OK.
 8. After the repair, each node lists exactly the guarded runs that started, with their results.
 
-Every exception is a hole in the promise, so it quotes its line of `rare-cases.md`.
+The same holds for a plain `leader is-leader && JOB` line, except that its exit code is unknown.
+
+Every exception is a hole in the promise, so it quotes its line of `promises.md` or `rare-cases.md`.
 """
 
 import re
@@ -22,33 +25,47 @@ from math import inf
 
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
+from tests.virtual.accidents.calls import claimed_tick_ms
 from tests.virtual.accidents.displays import DisplayChecker
 from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.notifications import ALERT_DELAY_MS, AlarmLog
 from tests.virtual.accidents.run_logs import run_log_faults
 from tests.virtual.accidents.truth import NotificationChecker
 from tests.virtual.accidents.violations import Rule, Violation
-from tests.virtual.accidents.workload import CANARY, IS_LEADER_JOB, JOBS, due_times_ms, last_due_ms
+from tests.virtual.accidents.workload import (
+    CANARY,
+    MIXED_WORKLOAD,
+    Workload,
+    due_times_ms,
+    last_due_ms,
+    with_program_names,
+)
 
 MISSED_DELAY_MS = 2 * MINUTE_MS + 30 * SECOND_MS
 """A run that no node called is missed after two minutes, at the next of four checks per minute."""
+CALLS_END_MS = 45 * SECOND_MS
+"""No call of a run waits beyond this."""
+FAULTS_THAT_PREVENT_A_START = Fault.CRON, Fault.CRONTAB, Fault.NO_MAJORITY, Fault.INELIGIBLE
 CANARY_ONLY = re.compile(rf"{CANARY} (failed|has recovered).*")
 
 
 class Limit(StrEnum):
-    """The exceptions, each with the words of its line in `rare-cases.md`."""
+    """The exceptions, each with the words of its line in the manual."""
 
     NOT_CALLED = "A missed run that was not surely due is known only from the nodes' calls"
-    IS_LEADER_NOT_CALLED = (
-        "A lost `is-leader` run can go unnoticed if the leader's cron is running but calls it"
+    IGNORED_FILE = "or a [file that cron ignores]"
+    HUNG_CRON = "A hung cron loses one run of each line that is due in that minute"
+    PERSONAL_NO_HANDOVER = "The leader keeps leading while its cron hangs, or while it lacks the line"
+    PERSONAL_NO_WAITING_CALL = (
+        "None waits if no node has both a working cron and an agent, or if the leader lacks the line"
     )
 
 
 class PromiseChecker:
     """Watches a cluster. Call `inspect_displays` once a minute, and `violations` at the end."""
 
-    def __init__(self, cluster) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster, workload: Workload = MIXED_WORKLOAD) -> None:
+        self._cluster, self._workload, self.jobs = cluster, workload, workload.jobs
         self.faults = FaultLog(cluster)
         self._began_ms = cluster.wall_ms()
         self._displays = DisplayChecker(cluster)
@@ -66,24 +83,22 @@ class PromiseChecker:
         return list(due_times_ms(job, self._began_ms, self._cluster.wall_ms() - age_ms))
 
     def jobs_with_lost_runs(self) -> list[str]:
-        """Return the jobs with a run that did not start, or that an alert calls missed or interrupted.
-
-        The `is-leader` job has a generated name, which is taken from its alert.
-        """
-        alerts = "\n".join(sent.text for sent in self._cluster.alerts.received)
-        return [
-            *(
-                job
-                for job in JOBS
-                if re.search(rf"{job} was (missed|interrupted)", alerts)
-                or not set(self.due_runs(job)).issubset(self.starts_by_run(job))
-            ),
-            *re.findall(rf"({IS_LEADER_JOB}-\w+) \S+ may not have run", alerts),
-        ]
+        """Return the names of the jobs with a run that did not start, or that an alert calls lost."""
+        alerts = with_program_names("\n".join(sent.text for sent in self._cluster.alerts.received))
+        programs = {
+            job
+            for job in self.jobs
+            if re.search(rf"{job} was (missed|interrupted)", alerts)
+            or not set(self.due_runs(job)).issubset(self.starts_by_run(job))
+        }
+        names = (job["job"] for job in self._cluster.machines[0].get("/v1/job-status")["jobs"])
+        return [name for name in names if with_program_names(name) in programs]
 
     def _is_stopped(self, job: str) -> bool:
         """Return whether the job has not started since a run was due, for longer than the delay."""
-        overdue = [due_ms for due_ms in self.due_runs(job, MISSED_DELAY_MS) if not self._excuse(job, due_ms)]
+        overdue = [
+            due_ms for due_ms in self.due_runs(job, MISSED_DELAY_MS) if not self._excuse_for_silence(due_ms)
+        ]
         return bool(overdue) and overdue[-1] > max(self.starts_by_run(job), default=0)
 
     def _unreported_runs(self, job: str, alarms: AlarmLog) -> Iterator[int]:
@@ -91,27 +106,45 @@ class PromiseChecker:
         failed = {last_due_ms(job, start.at_ms) for start in self._starts(job) if start.exit_code}
         good = [due_ms for due_ms, count in starts.items() if count == 1 and due_ms not in failed]
         for due_ms in self.due_runs(job):
-            is_excused = not starts[due_ms] and self._excuse(job, due_ms)
+            is_excused = not starts[due_ms] and self._excuse_for_silence(due_ms)
             next_good_ms = min((it for it in good if it > due_ms), default=inf)
             if not (due_ms in good or is_excused or alarms.names(job, due_ms, next_good_ms)):
                 yield due_ms
 
-    def _excuse(self, job: str, due_ms: int) -> Limit | None:
-        """Return the exception that covers a lost run, if any."""
-        # If any cron works, the leadership moves there, and the new leader reports the run.
-        if job == IS_LEADER_JOB and self.faults.affects_all(Fault.HUNG_CRON, due_ms, due_ms):
-            return Limit.IS_LEADER_NOT_CALLED
+    def _excuse_for_silence(self, due_ms: int) -> Limit | None:
+        """Return the exception by which a lost run need not be reported, if any."""
         # A line that is installed nowhere looks like a job that was retired.
         if self.faults.affects_all(Fault.NO_CRONTAB, due_ms, due_ms):
             return Limit.NOT_CALLED
+        callers = self.faults.nodes_without((Fault.CRON, Fault.AGENT), due_ms, due_ms)
+        if self._workload.owner and (not callers or self._has_leader_fault(Fault.NO_CRONTAB, due_ms)):
+            return Limit.PERSONAL_NO_WAITING_CALL
         return None
+
+    def _excuse_for_loss(self, due_ms: int) -> Limit | None:
+        """Return the exception by which a run may be lost although another node could start it, if any."""
+        has_file = not self._has_leader_fault(Fault.NO_CRONTAB, due_ms)
+        if has_file and self._has_leader_fault(Fault.CRONTAB, due_ms):
+            return Limit.IGNORED_FILE
+        is_hung = self._has_leader_fault(Fault.HUNG_CRON, due_ms)
+        if self._workload.owner and (is_hung or not has_file):
+            return Limit.PERSONAL_NO_HANDOVER
+        was_hung_before = self._has_leader_fault(Fault.HUNG_CRON, due_ms - MINUTE_MS)
+        if self._workload.has_only_plain_lines and is_hung and not was_hung_before:
+            return Limit.HUNG_CRON
+        return None
+
+    def _has_leader_fault(self, fault: Fault, at_ms: int) -> bool:
+        """Return whether the node that had last started the job of every minute had a fault at a time."""
+        earlier = [start.node for start in self._starts("sync") if start.at_ms < at_ms]
+        return bool(earlier) and earlier[-1] in self.faults.nodes_with(fault, at_ms, at_ms)
 
     # Rule 3.
 
     def inspect_displays(self) -> None:
         """Compare what each responsive agent shows with what is really going on."""
         self.faults.observe()
-        stopped = [job for job in JOBS if self._is_stopped(job)]
+        stopped = [job for job in self.jobs if self._is_stopped(job)]
         self._displays.inspect(stopped, self._is_alert_overdue)
 
     def _is_alert_overdue(self) -> bool:
@@ -123,9 +156,10 @@ class PromiseChecker:
 
     def violations(self, max_notifications: int) -> list[Violation]:
         """Judge all that has happened, given that the accident has been repaired."""
-        log_faults = run_log_faults(self._cluster, self.faults)
+        log_faults = run_log_faults(self._cluster, self.faults, self.jobs)
         return [
             *self._repeated_runs(),
+            *self._needlessly_lost_runs(),
             *self._displays.violations,
             *self.outstanding(),
             *self._wrong_notifications(max_notifications),
@@ -142,17 +176,26 @@ class PromiseChecker:
             yield Violation(Rule.TOO_MANY_NOTIFICATIONS, f"{count} instead of {max_notifications}")
 
     def _repeated_runs(self) -> Iterator[Violation]:
-        for job in JOBS:
-            guarded = [start for start in self._starts(job) if start.tick_ms or job == IS_LEADER_JOB]
-            counts = Counter(last_due_ms(job, start.tick_ms or start.at_ms) for start in guarded)
+        for job in self.jobs:
+            ticks_ms = filter(None, map(claimed_tick_ms, self._starts(job)))
+            counts = Counter(last_due_ms(job, tick_ms) for tick_ms in ticks_ms)
             yield from (
                 Violation(Rule.REPEATED, job, _time(due)) for due, count in counts.items() if count > 1
             )
 
+    def _needlessly_lost_runs(self) -> Iterator[Violation]:
+        for job in self.jobs:
+            for due_ms in sorted(set(self.due_runs(job)) - set(self.starts_by_run(job))):
+                # A successor must have been ready for half a minute.
+                period = due_ms - MINUTE_MS, due_ms + CALLS_END_MS
+                able = self.faults.nodes_without(FAULTS_THAT_PREVENT_A_START, *period)
+                if able and not self._excuse_for_loss(due_ms):
+                    yield Violation(Rule.NOT_STARTED, job, _time(due_ms))
+
     def outstanding(self) -> Iterator[Violation]:
         """Yield the violations that a later start or notification can still remove."""
         alarms = AlarmLog(self._cluster.alerts.received)
-        for job in JOBS:
+        for job in self.jobs:
             yield from (
                 Violation(Rule.UNREPORTED, job, _time(at)) for at in self._unreported_runs(job, alarms)
             )

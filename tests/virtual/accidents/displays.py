@@ -6,7 +6,7 @@ from collections.abc import Callable
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.faults import is_candidate
 from tests.virtual.accidents.violations import Rule, Violation
-from tests.virtual.accidents.workload import CANARY
+from tests.virtual.accidents.workload import CANARY, with_program_names
 
 NO_SPARE_DELAY_MS = 10 * MINUTE_MS + 30 * SECOND_MS
 
@@ -58,6 +58,9 @@ def _shows_alert_delivery(machine) -> bool:
 
 
 def _jobs_shown_as_fine(machine) -> set[str]:
-    header, *rows = (re.split(r"\s{2,}", line) for line in machine.output_of("leader jobs").splitlines())
+    lines = with_program_names(machine.output_of("leader jobs")).splitlines()
+    header, *rows = (re.split(r"\s{2,}", line) for line in lines)
     jobs = (dict(zip(header, row, strict=False)) for row in rows)
-    return {job["JOB"] for job in jobs if job.get("STATE") in ("done", "-") and job["PROBLEM"] == "-"}
+    return {
+        job["JOB"] for job in jobs if job.get("STATE") in ("done", "ended", "-") and job["PROBLEM"] == "-"
+    }

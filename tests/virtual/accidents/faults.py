@@ -1,11 +1,13 @@
 """What is really wrong with the machines, and when. No agent is asked."""
 
+from collections.abc import Iterable
 from enum import Enum
 from itertools import pairwise
 from math import inf
 
 from tests.virtual.accidents.workload import FAILING_HEALTH_CHECK
 from tests.virtual.harness.cron import parse_crontab
+from tests.virtual.harness.users import UIDS
 
 
 class Fault(Enum):
@@ -22,6 +24,7 @@ class Fault(Enum):
     ALERT_COMMAND = "the alert command fails"
     SERVER = "a Redis server is out of reach, or has just lost its data"
     NO_MAJORITY = "most Redis servers are out of reach, or have just lost their data"
+    INELIGIBLE = "the node is paused or unhealthy, or its agent does not respond"
     NO_CANDIDATE = "no node can lead"
     NO_SPARE = "at most one node can lead, and pauses with an end are not the only cause"
 
@@ -47,6 +50,11 @@ class FaultLog:
             if fault in faults[node]
         }
 
+    def nodes_without(self, faults: Iterable[Fault], since_ms: int, until_ms: int) -> set[str]:
+        """Return the nodes that had none of these faults at any time in a period."""
+        affected = (self.nodes_with(fault, since_ms, until_ms) for fault in faults)
+        return {machine.name for machine in self._cluster.machines}.difference(*affected)
+
     def affects_all(self, fault: Fault, since_ms: int, until_ms: int) -> bool:
         return len(self.nodes_with(fault, since_ms, until_ms)) == len(self._cluster.machines)
 
@@ -69,7 +77,7 @@ def _find_faults(machine) -> list[Fault]:
         Fault.CRON: not machine.cron.is_running or machine.cron.is_hung,
         Fault.HUNG_CRON: machine.cron.is_hung,
         Fault.CRONTAB: not _is_crontab_intact(machine),
-        Fault.NO_CRONTAB: not (machine.root / "etc/cron.d/jobs").exists(),
+        Fault.NO_CRONTAB: not machine.crontab_path().exists(),
         Fault.AGENT: not machine.is_agent_responsive,
         Fault.FREEZE: machine.agent.is_running and machine.agent.is_suspended,
         Fault.CONFIGURATION: machine.config.read_text() != machine.settings.text(machine.name),
@@ -77,6 +85,7 @@ def _find_faults(machine) -> list[Fault]:
         Fault.ALERT_COMMAND: cluster.alerts.refuses(machine),
         Fault.SERVER: len(usable) < len(cluster.servers),
         Fault.NO_MAJORITY: 2 * len(usable) <= len(cluster.servers),
+        Fault.INELIGIBLE: machine not in able,
         Fault.NO_CANDIDATE: not able,
         Fault.NO_SPARE: len(able) < 2 and not all(map(is_candidate, cluster.machines)),
     }
@@ -92,7 +101,7 @@ def is_candidate(machine) -> bool:
 
 def _is_crontab_intact(machine) -> bool:
     """Return whether cron accepts the file, has its current version, and runs each line with a guard."""
-    entries = machine.cron.entries("jobs")
-    if not entries or entries != parse_crontab((machine.root / "etc/cron.d/jobs").read_text()):
+    entries, path = machine.cron.entries(), machine.crontab_path()
+    if not entries or entries != parse_crontab(path.read_text(), path.name if path.name in UIDS else ""):
         return False
     return all("is-leader" in it.command or "leader-once" in it.variables["SHELL"] for it in entries)

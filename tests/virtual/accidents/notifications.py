@@ -9,23 +9,20 @@ from math import inf
 
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from tests.virtual.accidents.faults import Fault
-from tests.virtual.accidents.workload import IS_LEADER_JOB, IS_LEADER_LINE, JOBS
+from tests.virtual.accidents.workload import JOBS, with_program_names
 from tests.virtual.harness.alerts import Notification
 
 ALERT_DELAY_MS = 4 * MINUTE_MS
 """An alert waits a minute for others, and is at most three minutes late."""
-EVENT = re.compile(
-    r"may not have run|started \S+ late|no node has a guarded crontab line|^(will|waiting to) start late"
-)
+EVENT = re.compile(r"started \S+ late|no node has a guarded crontab line|^(will|waiting to) start late")
 RECOVERY = re.compile(r"(?:resolved|no longer monitored): .*; was: (?P<fault>.*)")
 UNGUARDED_JOBS = re.compile(r"now runs? (?:on every node|unguarded on [^:]+): ([^(]+)")
-STOPPED_IS_LEADER_JOB = re.compile(rf"have stopped: [^(]*\b{IS_LEADER_JOB}-")
 JOB_RECOVERY = re.compile(
-    r"has recovered|has succeeded since|was \w+ by an operator|was not \w+ after all|is no longer"
+    r"has recovered|has run again|has succeeded since"
+    r"|was \w+ by an operator|was not \w+ after all|is no longer"
 )
 SLOW_RUN = re.compile(r"is slow on|has ended its slow run")
 SERVER_ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+")
-PERIOD = re.compile(r"between (\d{4}-\S+Z).* and (\d{4}-\S+Z)")
 NODES = r"(?P<nodes>web\d(?:, web\d)*)"
 ALARMS = {
     f"cron is not running on {NODES}": Fault.CRON,
@@ -64,7 +61,7 @@ class AlarmLog:
         self._closed_periods: dict[str, list[tuple[int, int]]] = defaultdict(list)
         self._recovered_jobs: set[str] = set()
         for notification in notifications:
-            for line in notification.text.splitlines():
+            for line in with_program_names(notification.text).splitlines():
                 self._read(line, notification.at_ms)
 
     def names(self, job: str, due_ms: int, next_good_ms: float = inf) -> bool:
@@ -83,11 +80,9 @@ class AlarmLog:
     def _read(self, line: str, at_ms: int) -> None:
         job = line.partition(" ")[0]
         if EVENT.search(line):
-            stated = PERIOD.search(line)
-            period = tuple(map(_parse_time_ms, stated.groups())) if stated else (at_ms, at_ms)
-            for name in (*self._jobs, IS_LEADER_LINE):
+            for name in self._jobs:
                 if re.search(rf"{name}\b", line):
-                    self._closed_periods[IS_LEADER_JOB if name == IS_LEADER_LINE else name].append(period)
+                    self._closed_periods[name].append((at_ms, at_ms))
             if job in self.open_jobs:  # a late start is the recovery of a missed run
                 self._closed_periods[job].append((self.open_jobs.pop(job), at_ms))
         elif SLOW_RUN.search(line) or (job in self.slow_jobs and "by an operator" in line):
@@ -148,11 +143,7 @@ def read_alarm(line: str) -> tuple[Fault | None, set[str]]:
 def reported_time_ms(line: str) -> int:
     """Return the time of the run that a line reports, or 0."""
     time = TIME.search(line)
-    return _parse_time_ms(time[1]) if time else 0
-
-
-def _parse_time_ms(time: str) -> int:
-    return int(datetime.fromisoformat(time).timestamp()) * SECOND_MS
+    return int(datetime.fromisoformat(time[1]).timestamp()) * SECOND_MS if time else 0
 
 
 def _have_common_subject(alarm: str, fault: str) -> bool:
@@ -166,7 +157,5 @@ def _have_common_subject(alarm: str, fault: str) -> bool:
 
 def _unrecorded_jobs(alarm: str) -> list[str]:
     """Return the jobs in a crontab's alarm that get no alert of their own, as nothing records their runs."""
-    if STOPPED_IS_LEADER_JOB.search(alarm):
-        return [IS_LEADER_JOB]
     listed = UNGUARDED_JOBS.search(alarm)
     return listed[1].strip().split(", ") if listed else []

@@ -12,7 +12,7 @@ from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
 from tests.virtual.accidents.service_truth import untrue_service_notifications
 from tests.virtual.accidents.tables import ACCIDENTS, Target
 from tests.virtual.accidents.violations import Violation
-from tests.virtual.accidents.workload import CANARY, CRONTAB, JOBS, SYNC_DURATION_S
+from tests.virtual.accidents.workload import CANARY, CRONTAB, MIXED_WORKLOAD, SYNC_DURATION_S, Workload
 from tests.virtual.harness.cluster import NAMES
 from tests.virtual.service_helpers import count_terms
 
@@ -25,8 +25,8 @@ FREEZE_WARNING_MINUTES = 60
 SYNC_DELAY_S = 15
 END_TIME = "02:13:50"
 END_TIME_WITH_SERVICES = "02:15:50"
-MINUTELY_LINE = "* * * * * root leader is-leader && poll\n"
-"""A service can move in any minute, so one line that claims nothing is always due."""
+MINUTELY_LINE = "* * * * * root leader is-leader --timeout 1s && poll\n"
+"""A service can move in any minute, so one line that only asks is always due. Its option makes it ask."""
 
 
 @dataclass(frozen=True)
@@ -63,10 +63,14 @@ class OngoingAccidents:
 
 
 def play_accidents(
-    cluster, strikes: Mapping[str, Target], timing: Timing, services: tuple[str, ...] = ()
+    cluster,
+    strikes: Mapping[str, Target],
+    timing: Timing,
+    services: tuple[str, ...] = (),
+    workload: Workload = MIXED_WORKLOAD,
 ) -> list[Violation]:
     """Let accidents strike at the same time, repair them, and wait for the last notification."""
-    checker = _start(cluster)
+    checker = start_workload(cluster, workload)
     _start_services(cluster, services)
     cluster.wait_until(timing.strike)
     checker.inspect_displays()
@@ -114,14 +118,19 @@ def end_lasting_warnings(cluster, jobs_with_lost_runs: list[str], faults: FaultL
     cluster.wait(seconds=SYNC_DELAY_S)
 
 
-def play_routine(cluster, work: Callable, timing: Timing) -> list[str]:
-    """Do routine work, and return the lost, repeated and wrongly logged runs, and all notifications."""
-    checker = _start(cluster)
+def play_routine(cluster, work: Callable, timing: Timing, workload: Workload = MIXED_WORKLOAD) -> list[str]:
+    """Do routine work, and return its traces."""
+    checker = start_workload(cluster, workload)
     cluster.wait_until(timing.strike)
     work(cluster)
     cluster.wait_until(END_TIME)
+    return traces_of_routine_work(cluster, checker)
+
+
+def traces_of_routine_work(cluster, checker: PromiseChecker) -> list[str]:
+    """Return the lost, repeated and wrongly logged runs, and all notifications."""
     notifications = [notification.text for notification in cluster.alerts.received]
-    return [*_wrong_runs(checker), *run_log_faults(cluster), *notifications]
+    return [*_wrong_runs(checker), *run_log_faults(cluster, jobs=checker.jobs), *notifications]
 
 
 def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timing) -> list[str]:
@@ -177,7 +186,7 @@ def service_faults(cluster) -> list[str]:
 def _wrong_runs(checker: PromiseChecker) -> list[str]:
     return [
         f"{job} started {checker.starts_by_run(job)[due_ms]} times for {due_ms}"
-        for job in JOBS
+        for job in checker.jobs
         for due_ms in checker.due_runs(job)
         if checker.starts_by_run(job)[due_ms] != 1
     ]
@@ -189,10 +198,10 @@ def _start_services(cluster, names) -> None:
             machine.start_service(name)
 
 
-def _start(cluster) -> PromiseChecker:
-    cluster.job("sync").duration_s = SYNC_DURATION_S
-    cluster.start(CRONTAB, launcher=True)
-    return PromiseChecker(cluster)
+def start_workload(cluster, workload: Workload) -> PromiseChecker:
+    """Start a cluster, and return the checker that watches it."""
+    workload.start(cluster)
+    return PromiseChecker(cluster, workload)
 
 
 def next_inspection_ns(cluster) -> int:

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
-from tests.virtual.accidents.calls import GuardCall, guard_calls
+from tests.virtual.accidents.calls import GuardCall, claimed_tick_ms, guard_calls, is_from_plain_line
 from tests.virtual.accidents.faults import Fault, FaultLog
-from tests.virtual.accidents.workload import JOBS
+from tests.virtual.accidents.workload import JOBS, with_program_names
 
 RESULT_DELAY_MS = 5 * SECOND_MS
 SETTLED_AGE_MS = 3 * MINUTE_MS
@@ -37,7 +37,7 @@ def run_log_faults(cluster, faults: FaultLog | None = None, jobs=JOBS) -> Iterat
         for gap in (gap for gap in gaps if gap not in allowed_gaps):
             yield f"the log of {machine} has a gap from {utc_iso(gap.start)} to {utc_iso(gap.stop)}"
         for name in jobs:
-            job_rows = [row for row in rows if row["job"] == name]
+            job_rows = [row for row in rows if with_program_names(row["job"]) == name]
             differences = _compare(cluster, faults, name, job_rows, allowed_gaps)
             yield from (f"the log of {machine}: {name} {difference}" for difference in differences)
 
@@ -49,9 +49,9 @@ def _were_all_disks_full(faults: FaultLog, gap: range) -> bool:
 
 def _compare(cluster, faults: FaultLog, name: str, rows: list[dict], gaps: list[range]) -> Iterator[str]:
     job, calls = cluster.job(name), guard_calls(cluster, name)
-    # A line without a guard, or with `is-leader`, has no tick and is not recorded.
-    starts = {(start.tick_ms // SECOND_MS, start.node): start for start in job.starts if start.tick_ms}
-    started = {start.tick_ms // MINUTE_MS for start in starts.values()}
+    # A line without a guard is not recorded.
+    starts = {(claimed_tick_ms(it) // SECOND_MS, it.node): it for it in job.starts if claimed_tick_ms(it)}
+    started = {claimed_tick_ms(start) // MINUTE_MS for start in starts.values()}
     absences = Counter(row["tick_ms"] // MINUTE_MS for row in rows if row["state"] in NOT_STARTED_STATES)
     for minute, count in absences.items():
         if count > 1 or minute in started:
@@ -89,6 +89,8 @@ def _ended_in_gap(start, gaps: list[range]) -> bool:
 
 
 def _result(job, start, calls: list[GuardCall]) -> tuple[str, int | None]:
+    if start in job.finished and is_from_plain_line(start):
+        return "ended", None
     if start in job.finished:
         return "failed" if start.exit_code else "done", start.exit_code
     (call,) = (call for call in calls if call.start is start)

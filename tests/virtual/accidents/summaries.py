@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 
+from tests.virtual.accidents.workload import with_program_names
 from tests.virtual.harness.alerts import Notification
 
 PREFIX = "test: "
@@ -11,14 +12,16 @@ DETAIL = re.compile(r"\d+\.\d+\.\d+\.\d+|\d\d:\d\d|leader (?:status|jobs?|doctor
 """An address, a time, a command or an error text."""
 GOOD_NEWS = re.compile(
     r"^resolved|^no longer monitored|started \S+ late|^(will|waiting to) start late"
-    r"|has recovered|has succeeded since|by an operator|after all|is no longer|has ended its slow run"
+    r"|has recovered|has run again|has succeeded since|by an operator|after all"
+    r"|is no longer|has ended its slow run"
 )
 
 
 def misleading_summaries(notifications: Sequence[Notification]) -> Iterator[str]:
     """Yield what is wrong with the summaries of one accident."""
     for notification in notifications:
-        summary = notification.summary
+        # The limit is for the wording. The product never shortens the name of a job.
+        summary = with_program_names(notification.summary)
         if not summary.startswith(PREFIX) or len(summary) > MAX_CHARS or DETAIL.search(summary):
             yield f"not the cluster's name and a short consequence: {summary}"
         is_recovery = all(map(GOOD_NEWS.search, notification.text.splitlines()))

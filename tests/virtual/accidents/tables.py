@@ -61,7 +61,7 @@ def routine(work):
 
 def _crontab(cluster) -> str:
     """Return the crontab that the machines had before the accident."""
-    return cluster.crontabs["jobs"]
+    return cluster.crontabs[cluster.crontab_name]
 
 
 def _temporary_crontab(machines, text: str, **options) -> Iterator[None]:
@@ -286,6 +286,13 @@ def _in_turn(cluster) -> Iterator:
         cluster.wait(seconds=SPACING_S)
 
 
+def _drain(machine, options: str = "") -> None:
+    """Hand over, and wait until no job runs on the machine. Only a pause waits for a personal line's job."""
+    machine.output_of(f"leader step-down --drain {options}")
+    if machine.cluster.crontab_name != "jobs":
+        machine.output_of("leader pause --drain")
+
+
 @routine
 def rolling_reload(cluster):
     """As after an upgrade of the package."""
@@ -314,11 +321,10 @@ def rolling_reboot(cluster):
 
 @routine
 def crontab_rollout(cluster):
-    """A job gets a new argument, and another one is added."""
+    """A job gets a new argument, which renames that of a plain line, and another one is added."""
+    added = "* * * * * root rotate\n" if cluster.crontab_name == "jobs" else "* * * * * rotate\n"
     for machine in _in_turn(cluster):
-        machine.write_crontab(
-            _crontab(cluster).replace("=sync sync", "=sync sync -v") + "* * * * * root rotate\n"
-        )
+        machine.write_crontab(_crontab(cluster).replace(" sync\n", " sync -v\n") + added)
 
 
 @routine
@@ -328,7 +334,7 @@ def scale_out_and_in(cluster):
     cluster.wait(seconds=40)
     cluster.leader().output_of("leader step-down --to web4")
     cluster.wait(minutes=1)
-    machine.output_of("leader step-down --drain")
+    _drain(machine)
     machine.shut_down()
 
 
@@ -337,7 +343,7 @@ def scale_in_to_one_node(cluster):
     """The first machines keep only their Redis servers, and a group that uses them shrinks to one node."""
     last, *_ = (cluster.add_machine(name) for name in ("app1", "app2", "app3"))
     cluster.wait(seconds=40)
-    cluster.leader().output_of(f"leader step-down --drain --to {last}")
+    _drain(cluster.leader(), f"--to {last}")
     for machine in cluster.followers():
         machine.cron.stop()
         machine.stop_agent()

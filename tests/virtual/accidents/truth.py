@@ -16,7 +16,7 @@ from tests.virtual.accidents.notifications import (
     reported_time_ms,
 )
 from tests.virtual.accidents.run_logs import RESULT_DELAY_MS
-from tests.virtual.accidents.workload import IS_LEADER_JOB, JOBS, last_due_ms
+from tests.virtual.accidents.workload import JOBS, last_due_ms, with_program_names
 
 FAILURE = re.compile(r"failed on (?P<node>\w+) with exit code (?P<code>\d+)")
 INTERRUPTION = re.compile(r"was (?:interrupted|not started) on (\w+)")
@@ -31,7 +31,7 @@ class NotificationChecker:
 
     def _lines(self) -> Iterator[tuple[str, int]]:
         for notification in self._cluster.alerts.received:
-            for line in notification.text.splitlines():
+            for line in with_program_names(notification.text).splitlines():
                 if line.partition(" ")[0] not in self._other_jobs:
                     yield line, notification.at_ms
 
@@ -57,8 +57,6 @@ class NotificationChecker:
             return True
         if job in JOBS:
             return self._is_job_alarm_true(job, line, at_ms)
-        if "may not have run" in line:
-            return self._is_run_in_doubt(last_due_ms(IS_LEADER_JOB, at_ms))
         forecast = re.fullmatch(r"(?:will|may|waiting to) start late: (.+?)(?: and \d+ more)?", line)
         if forecast and self._other_jobs:  # each of them is due only once
             starts = (self._cluster.job(name).starts[-1] for name in forecast[1].split(", "))
@@ -105,19 +103,9 @@ class NotificationChecker:
         successes_ms = (it.at_ms + job.duration_s * SECOND_MS for it in job.finished if not it.exit_code)
         return any(since_ms <= ended_ms <= until_ms for ended_ms in successes_ms)
 
-    def _is_run_in_doubt(self, due_ms: int) -> bool:
-        """Return whether an `is-leader` run was lost, or its node had no majority when it was due.
-
-        Such a node starts the run on the rest of its lease, and then loses the leadership.
-        Nothing records the start, so "may not have run" is all that the next leader can truthfully say.
-        """
-        cut_off = self._faults.nodes_with(Fault.NO_MAJORITY, due_ms, due_ms)
-        nodes = self._cluster.job(IS_LEADER_JOB).nodes
-        return self._was_missed(IS_LEADER_JOB, due_ms) or not cut_off.isdisjoint(nodes)
-
     def _was_missed(self, job: str, minute_ms: int) -> bool:
         """Return whether a job was due in a minute, and did not start in it."""
-        entries = (entry for it in self._cluster.machines for entry in it.cron.entries("jobs"))
+        entries = (entry for it in self._cluster.machines for entry in it.cron.entries())
         is_due = any(job in entry.command and entry.is_due(minute_ms // MINUTE_MS) for entry in entries)
         starts = self._cluster.job(job).starts
         return is_due and not any(0 <= start.at_ms - minute_ms < MINUTE_MS for start in starts)

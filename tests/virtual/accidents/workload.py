@@ -1,6 +1,8 @@
 """The jobs of the accident test, and when they are due."""
 
+import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from leader.base.durations import MINUTE_MS
 
@@ -24,13 +26,57 @@ PERIOD_AND_OFFSET_MINUTES = {
 }
 """The same schedules, as the administrator means them."""
 JOBS = tuple(PERIOD_AND_OFFSET_MINUTES)
-IS_LEADER_JOB, IS_LEADER_LINE = "cleanup", "/etc/cron.d/jobs:1"
-"""Its alerts name the line, since the job has only a generated name."""
+PLAIN_SCHEDULES = {"sync": "* * * * *", "report": "0 * * * *", "invoices": "0 2 * * *"}
+"""The jobs of a cluster that has only plain lines, in the order of the lines."""
+GENERATED_NAME = re.compile(rf"\b({'|'.join(JOBS)})-[a-z2-7]{{10}}\b")
+PERSONAL_LINE = re.compile(r"(?<!/)crontabs/\w+:(\d+)")
+"""What an alert calls a job from a personal crontab."""
 CANARY = "canary"
 """Its run of 02:01 fails in every accident, which shows whether alerts can be sent."""
 SYNC_DURATION_S = 40
 """So an accident in the middle of a minute strikes a running job."""
 FAILING_HEALTH_CHECK = '[fitness]\nrequired_mounts = ["/no/such/mount"]\n'
+
+
+@dataclass(frozen=True)
+class Workload:
+    """A cluster's crontab, and the programs that it runs."""
+
+    crontab: str
+    jobs: tuple[str, ...]
+    owner: str = ""
+    """The user whose personal crontab it is. Without one, it is /etc/cron.d/jobs."""
+
+    @property
+    def has_only_plain_lines(self) -> bool:
+        return GUARD not in self.crontab
+
+    def start(self, cluster) -> None:
+        """Start a cluster that has this crontab, and the launcher unless its lines are all plain."""
+        cluster.job("sync").duration_s = SYNC_DURATION_S
+        cluster.crontab_name = self.owner or "jobs"
+        cluster.start(self.crontab, launcher=not self.has_only_plain_lines)
+
+
+def _plain_workload(*, user: str = "", owner: str = "") -> Workload:
+    guard = f"{user} leader is-leader".lstrip()
+    lines = (f"{schedule} {guard} && {job}\n" for job, schedule in PLAIN_SCHEDULES.items())
+    return Workload("".join(lines), tuple(PLAIN_SCHEDULES), owner)
+
+
+MIXED_WORKLOAD = Workload(CRONTAB, JOBS)
+PLAIN_WORKLOADS = {
+    "root": _plain_workload(user="root"),
+    "www-data": _plain_workload(user="www-data"),
+    "personal": _plain_workload(owner="nobody"),
+}
+"""Only `leader is-leader && JOB` lines. No user is in `jobs.users`."""
+
+
+def with_program_names(text: str) -> str:
+    """Replace each name that the product has given to the job of a plain line with the job's program."""
+    text = PERSONAL_LINE.sub(lambda match: list(PLAIN_SCHEDULES)[int(match[1]) - 1], text)
+    return GENERATED_NAME.sub(r"\1", text)
 
 
 def last_due_ms(job: str, at_ms: int) -> int:

@@ -46,6 +46,8 @@ class VirtualCluster:
         self.loop = VirtualTimeLoop(seed)
         self.servers = [RedisServer(self, servers, index) for index in range(len(servers.urls))]
         self.machines: list[Machine] = []
+        self.crontab_name = "jobs"
+        """The main crontab: a file in /etc/cron.d, or the user whose own it is. Set it before `start`."""
         self.alerts = AlertReceiver(directory / "pager")
         self.log_lines: list[tuple[Machine, str]] = []
         self._started_ns = self.wall_ns_at(START_TIME)
@@ -64,7 +66,7 @@ class VirtualCluster:
         urls = [server.url for server in self.servers[:3]]
         more = f"[jobs]\n{on_trouble}\n{jobs}\n{more}"
         self.settings = Settings(urls, **{"lease": "10s", "more": more, **settings})
-        self.crontabs = {"jobs": crontab, "leader-catch-up": LAUNCHER_CRONTAB if launcher else ""}
+        self.crontabs = {self.crontab_name: crontab, "leader-catch-up": LAUNCHER_CRONTAB if launcher else ""}
         for index, name in enumerate(names):
             server = self.servers[index] if index < len(self.servers) else None
             self.add_machine(name, server=server, is_new=False)
@@ -114,7 +116,7 @@ class VirtualCluster:
         leader = self.leader(election)
         return [machine for machine in self.machines if machine is not leader]
 
-    def write_crontab(self, text: str, name: str = "jobs", **options) -> None:
+    def write_crontab(self, text: str, name: str = "", **options) -> None:
         """Write a crontab on all machines at once."""
         for machine in self.machines:
             machine.write_crontab(text, name, **options)

@@ -93,6 +93,8 @@ class Cron:
         self.process: Process | None = None
         self.time_zone = ""
         """The daemon's `TZ`. Set it before a start. Without one, it uses UTC."""
+        self.refused_users: set[str] = set()
+        """The users whose lines it skips, as it does when their password has expired."""
         self.jobs: list[Process] = []
         """The shell of each line that was running at the latest minute, or has started in it."""
         self._machine = machine
@@ -107,9 +109,9 @@ class Cron:
     def is_hung(self) -> bool:
         return self.is_running and self.process.is_suspended
 
-    def entries(self, name: str) -> list[Entry]:
-        """Return what a working daemon would run of a crontab in the next minute."""
-        return self._read_table().get(self._machine.crontab_path(name), (0, []))[1]
+    def entries(self) -> list[Entry]:
+        """Return what a working daemon would run of the main crontab in the next minute."""
+        return self._read_table().get(self._machine.crontab_path(), (0, []))[1]
 
     def start(self) -> None:
         assert not self.is_running
@@ -159,6 +161,7 @@ class Cron:
 
     def _due_entries(self, last: int, now: int) -> list[Entry]:
         entries = [entry for _, entries in self._table.values() for entry in entries]
+        entries = [entry for entry in entries if entry.user not in self.refused_users]
         if abs(now - last) > MAX_JUMP_MINUTES:
             return [entry for entry in entries if entry.is_due(now)]
         made_up = [(entry, minute) for minute in range(last + 1, now + 1) for entry in entries]

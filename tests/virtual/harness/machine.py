@@ -183,16 +183,18 @@ class Machine:
 
     # Crontabs.
 
-    def crontab_path(self, name: str = "jobs") -> Path:
-        """Return where a crontab is: in /etc/cron.d, unless its name is that of a user."""
+    def crontab_path(self, name: str = "") -> Path:
+        """Return where a crontab is, by default the cluster's main one. A user's name means their own."""
+        name = name or self.cluster.crontab_name
         return self.root / (SPOOL_DIRECTORY if name in UIDS else SYSTEM_DIRECTORY) / name
 
-    def write_crontab(self, text: str, name: str = "jobs", *, mode: int = 0, keep_mtime=False) -> None:
+    def write_crontab(self, text: str, name: str = "", *, mode: int = 0, keep_mtime=False) -> None:
         """Replace a crontab. With `keep_mtime`, cron overlooks the change and keeps its old table."""
-        path, mode = self.crontab_path(name), mode or (SPOOL_MODE if name in UIDS else 0o644)
+        path = self.crontab_path(name)
+        mode = mode or (SPOOL_MODE if path.name in UIDS else 0o644)
         self.write_file(path, text, mode, path.stat().st_mtime_ns if keep_mtime else None)
 
-    def remove_crontab(self, name: str = "jobs") -> None:
+    def remove_crontab(self, name: str = "") -> None:
         path = self.crontab_path(name)
         self._remove_file(path)
         self._set_times(path.parent)

@@ -78,6 +78,9 @@ class Process:
             connection.close()
         while self._exit_pipes:
             os.close(self._exit_pipes.pop())
+        while self.pidfds:  # or an agent that has exited would still see its jobs end
+            self.loop.remove_reader(descriptor := self.pidfds.pop())
+            os.close(descriptor)
 
     @property
     def is_running(self) -> bool:
@@ -183,8 +186,6 @@ class Process:
         """Free everything at the end of a test, after the tasks were cancelled."""
         for sock in list(self.sockets):
             sock.close()
-        while self.pidfds:
-            os.close(self.pidfds.pop())
         self._unfinished_tasks.clear()
         self._handlers.clear()
 
