@@ -7,7 +7,7 @@ import pytest
 from tests.simulation import handover_checks
 from tests.simulation.loader import ROOT, load
 
-HANDOVER, UNCERTAIN = "leader/model/handover.py", "leader/jobs/missed_runs/gaps.py"
+HANDOVER = "leader/model/handover.py"
 DRAINS = "leader/election/rules/drains.py"
 ELECTOR = "leader/election/rules/elector.py"
 
@@ -26,20 +26,10 @@ MUTANTS = (
     HandoverMutant("planned_handover", HANDOVER, "AFTER_DUE_MS = 10_000", "AFTER_DUE_MS = 9_000"),
     HandoverMutant("planned_handover", HANDOVER, "(now_ms - AFTER_DUE_MS)", "now_ms"),
     HandoverMutant("planned_handover", HANDOVER, "self.start_ms <= now_ms", "now_ms"),
-    HandoverMutant("release_after_calls", UNCERTAIN, " + self._lease_ms // 2", ""),
     HandoverMutant("needless_waits", HANDOVER, "node.status.cron_running is False", "False"),
     HandoverMutant("needless_waits", HANDOVER, "cron_running is False", "cron_running is not True"),
     HandoverMutant("needless_waits", HANDOVER, " if line.guard == CronGuardCommand.IS_LEADER", ""),
     HandoverMutant("needless_waits", HANDOVER, "if due_ms in line.due_times(due_ms - 1, due_ms)", ""),
-    HandoverMutant("crash", UNCERTAIN, "since_ms - MAX_CALL_DELAY_MS", "since_ms"),
-    HandoverMutant("crash", UNCERTAIN, "self._advance(LastKnownLeader(term, last.node, at_ms))", "pass"),
-    HandoverMutant("outage", UNCERTAIN, " or at_ms - last.until_ms > self._lease_ms", ""),
-    HandoverMutant("outage", UNCERTAIN, "min(at_ms, last.until_ms", "max(at_ms, last.until_ms"),
-    HandoverMutant("outage", UNCERTAIN, "node.surely_due_times(line, ", "line.due_times("),
-    HandoverMutant("restart", UNCERTAIN, " and not was_down", ""),
-    HandoverMutant("restart", UNCERTAIN, "self._lease_ms // 4", "0"),
-    HandoverMutant("absent_follower", UNCERTAIN, " or not is_observed", ""),
-    HandoverMutant("absent_follower", UNCERTAIN, "if not self._is_restored:", "if True:"),
     HandoverMutant("stories", ELECTOR, "self._deferral = event", "pass"),
     HandoverMutant("stories", DRAINS, " if nonce in self.awaited_runs", ""),
     HandoverMutant("stories", DRAINS, "self.awaited_runs", "frozenset()"),

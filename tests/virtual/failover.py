@@ -3,10 +3,13 @@
 import json
 from dataclasses import replace
 
+from leader.base.clock import utc_iso
 from tests.support import schemas
 from tests.virtual.harness.mutants import mutated
 
 IS_LEADER_LINE = "* * * * * root leader is-leader && report\n"
+ASKING_LINE = "* * * * * root leader is-leader --timeout 1s && report\n"
+"""With any option, the call only asks and claims no run."""
 ONCE_LINE = "* * * * * root leader once sync -- sync\n"
 BOTH_LINES = IS_LEADER_LINE + ONCE_LINE
 
@@ -64,6 +67,12 @@ def findings(machine, code: str) -> str:
     """Return the text of the doctor's findings with this code."""
     found = json_output(machine, "doctor")["findings"]
     return " ".join(finding["what"] for finding in found if finding["code"] == code)
+
+
+def missed_minutes(machine) -> list[str]:
+    """Return the minute of each missed run in a machine's run log, oldest first."""
+    runs = json.loads(machine.output_of("leader job runs --json --limit 0"))["runs"]
+    return sorted(utc_iso(run["tick_ms"])[11:16] for run in runs if run["state"] == "missed")
 
 
 def starts(cluster, job: str) -> list[str]:

@@ -18,7 +18,7 @@ FAULTS = {
     "inventory.task": "leader.jobs.inventory.cluster_inventory:ClusterCrontabInventory.run",
     "inventory.callback": "leader.jobs.inventory.cluster_inventory:ClusterCrontabInventory.on_registry_read",
     "cron_failover.start": "leader.jobs.cron_failover.readiness_monitor:CronReadinessMonitor.__init__",
-    "cron_failover.task": "leader.jobs.missed_runs.service:PossiblyMissedRunRecorder.run",
+    "cron_failover.task": "leader.jobs.cron_failover.readiness_monitor:CronReadinessMonitor.run",
     "cron_failover.callback": "leader.jobs.cron_failover.detector:CronReadinessDetector.on_call",
     "cron_failover.policy": "leader.jobs.cron_failover.policy:CronHandoverPolicy.ranks_last",
     "service_failover.start": "leader.jobs.service_failover.monitor:ServiceFailoverMonitor.__init__",

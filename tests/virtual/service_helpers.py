@@ -2,7 +2,8 @@
 
 from tests.support.schemas import check
 
-MINUTELY = "* * * * * root leader is-leader && sync\n"
+MINUTELY = "* * * * * root leader is-leader --timeout 1s && sync\n"
+"""Its option makes it only ask. So its run is lost unless a node leads at the due time."""
 
 
 def start(cluster, crontab="", services=("worker",), **options):

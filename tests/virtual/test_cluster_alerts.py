@@ -132,21 +132,6 @@ def test_hung_cron_on_all_nodes_raises_alerts_about_the_leader_and_the_missed_ru
     expect_after(cluster, 1, "daily has recovered", "was: cron on")
 
 
-def test_each_cron_restart_that_loses_a_run_is_alerted(cluster):
-    """Both happen within one term. They are events, which `leader health` does not list."""
-    cluster.start("* * * * * root leader is-leader && report\n", TWO_NODES)
-    leader = cluster.leader()
-    for time in ("01:57:59.5", "02:00:59.5"):
-        cluster.wait_until(time)
-        leader.cron.stop()
-        cluster.wait(seconds=0.7)
-        leader.cron.start()
-        cluster.wait(minutes=2)
-        cluster.alerts.expect(f"may not have run: cron on the leader {leader} was not running")
-    assert cluster.leader() is leader
-    assert "may not have run" not in health(leader)
-
-
 def test_refused_configuration_file_is_alerted_after_ten_minutes_and_never_quoted(cluster):
     """Nobody reloads the agent. The file may hold a password, so only the log has the error."""
     cluster.start(names=ONE_NODE)

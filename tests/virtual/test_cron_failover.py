@@ -6,8 +6,8 @@ from leader.api.guard import HandoverGuardConnection
 from leader.base.clock import now_ns
 from leader.base.durations import MINUTE_NS
 from tests.virtual.failover import (
+    ASKING_LINE,
     BOTH_LINES,
-    IS_LEADER_LINE,
     findings,
     json_output,
     leaders,
@@ -220,8 +220,8 @@ def test_older_candidate_blocks_the_handover(cluster):
 
 
 def test_leader_without_a_crontab_scan_stays(cluster):
-    """`is-leader` lines make no calls, so nothing shows that its cron is down."""
-    a, _ = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE), unscanned="a")
+    """A line that only asks makes no waiting call, so nothing shows that its cron is down."""
+    a, _ = start_ranked(cluster, dict.fromkeys("ab", ASKING_LINE), unscanned="a")
     a.cron.stop()
     cluster.wait_until("02:01:30")
     assert leaders(a) == "a"

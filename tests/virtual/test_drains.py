@@ -177,16 +177,40 @@ def test_wait_after_the_pause_has_its_own_timeout_by_default(cluster, option, ex
 
 # The jobs of `is-leader` lines.
 
+ASKS, CLAIMS = "leader is-leader --timeout 1s", "leader is-leader"
 
-def start_is_leader_job(cluster):
+
+def start_is_leader_job(cluster, guard=ASKS):
     """Return the leader at 01:57:20. Its job started at 01:57:01, and takes 100 s."""
     cluster.job("sync").duration_s = 100
-    cluster.start("57,58 1 * * * root leader is-leader && sync --password=secret\n", TWO_NODES)
+    cluster.start(f"57,58 1 * * * root {guard} && sync --password=secret\n", TWO_NODES)
     cluster.wait_until("01:57:20")
     return cluster.leader()
 
 
-def test_drain_pauses_first_and_then_waits_for_the_is_leader_job(cluster):
+@with_both_commands
+def test_drain_leads_until_the_job_of_a_claiming_line_has_ended(cluster, command):
+    """Meanwhile it also starts the next run."""
+    leader = start_is_leader_job(cluster, CLAIMS)
+    drain = leader.begin(command)
+    cluster.wait_until("01:58:40")
+    assert (leader.leads(), "waiting for job sync-" in drain.output) == (True, True)
+    cluster.wait_until("01:58:43")
+    assert not leader.leads()
+    assert cluster.wait_for_process(drain).result == 0
+    assert cluster.time[:5] == ("01:59" if "pause" in command else "01:58")
+
+
+@with_both_commands
+def test_drain_that_a_claiming_line_requests_does_not_wait_for_that_line(cluster, command):
+    """It would wait for itself."""
+    cluster.start(f"57 1 * * * root leader is-leader && {command} && reboot\n", TWO_NODES)
+    leader = cluster.leader()
+    cluster.wait_until("01:57:12")
+    assert (cluster.job("reboot").nodes, leader.leads()) == ([leader.name], False)
+
+
+def test_drain_pauses_first_and_then_waits_for_the_job_of_a_line_that_asks(cluster):
     """The successor starts the next run meanwhile."""
     leader = start_is_leader_job(cluster)
     (successor,) = cluster.followers()
@@ -196,12 +220,12 @@ def test_drain_pauses_first_and_then_waits_for_the_is_leader_job(cluster):
     assert drain.output.startswith(f"waiting for {job} to end; this node is paused")
     assert f"this node is draining, and waits for {job} to end" in leader.output_of("leader status")
     assert (cluster.wait_for_process(drain).result, cluster.time) == (0, "01:58:41")
-    assert "no job or service runs here\n" in drain.output
+    assert "the drain has finished\n" in drain.output
     assert drain.output.count(job) == 1
     assert cluster.job("sync").nodes == [leader.name, successor.name]
 
 
-def test_step_down_does_not_wait_for_the_is_leader_job_but_a_later_pause_does(cluster):
+def test_step_down_does_not_wait_for_the_job_of_a_line_that_asks_but_a_later_pause_does(cluster):
     """The job does not need the leadership, but a reboot of the follower would kill it."""
     former = start_is_leader_job(cluster)
     former.output_of("leader step-down --drain")
@@ -222,14 +246,25 @@ def test_drain_that_times_out_on_an_is_leader_job_fails_and_stays_paused(cluster
     assert cluster.job("sync").starts[0].process.is_running
 
 
-def test_drain_names_a_day_old_is_leader_job_and_does_not_wait(cluster):
-    """It is taken for a daemon, so the command cannot say that nothing runs."""
+def test_drain_names_a_job_that_started_over_a_day_ago_and_does_not_wait(cluster):
+    """It is taken for a daemon."""
     leader = start_is_leader_job(cluster)
     leader.cron.jobs[0].started_ns -= 24 * 60 * MINUTE_NS
     output = leader.output_of("leader pause --drain")
     assert cluster.time == "01:57:20"
-    assert "for over a day: cron job sync" in output
-    assert "except perhaps from an `is-leader` line" in output
+    assert "over a day ago: cron job sync" in output
+
+
+def test_drain_waits_for_any_job_of_cron_that_started_while_the_node_led(cluster):
+    """It may be a script that has asked. One that starts after the step-down cannot have got a yes."""
+    cluster.job("script").duration_s = cluster.job("later").duration_s = 200
+    cluster.start("56 1 * * * root script\n57 1 * * * root later\n", TWO_NODES)
+    cluster.wait_until("01:56:30")
+    former = cluster.leader()
+    former.output_of("leader step-down")
+    cluster.wait_until("01:57:30")
+    output = former.output_of("leader pause --drain")
+    assert (cluster.time, "cron job script" in output, "later" in output) == ("01:59:21", True, False)
 
 
 def test_drain_ignores_the_lines_that_cron_calls_after_the_pause(cluster):
@@ -242,11 +277,12 @@ def test_drain_ignores_the_lines_that_cron_calls_after_the_pause(cluster):
     assert cluster.time == "01:58:11"
 
 
+@pytest.mark.parametrize("guard", [ASKS, CLAIMS])
 @pytest.mark.parametrize("time", ["01:57:00.2", "01:57:01"])
-def test_forced_drain_at_the_due_time_leaves_no_is_leader_job_running(cluster, time):
+def test_forced_drain_at_the_due_time_leaves_no_is_leader_job_running(cluster, time, guard):
     """Cron's call comes just after or just before the pause. So its guard says no, or its job is awaited."""
     cluster.job("sync").duration_s = 30
-    cluster.start("57 1 * * * root leader is-leader && sync\n", ["web1"])
+    cluster.start(f"57 1 * * * root {guard} && sync\n", ["web1"])
     cluster.wait_until(time)
     cluster.leader().output_of("leader pause --drain --force")
     finished = len(cluster.job("sync").finished)

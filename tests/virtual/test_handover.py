@@ -1,4 +1,7 @@
-"""A planned hand-over waits from 3 s before to 10 s after an `is-leader` line is due, here at 02:02."""
+"""A planned hand-over waits from 3 s before to 10 s after an `is-leader` line is due, here at 02:02.
+
+While a line that claims has no start, the wait lasts until second 45.
+"""
 
 import asyncio
 import signal
@@ -7,39 +10,57 @@ import pytest
 
 from leader.api.client import Client
 from leader.cli.top import DashboardSocketClient
-from tests.virtual.failover import leaders, start_ranked
-from tests.virtual.test_lost_runs import CRONTAB, assert_run_starts_on_a_without_report, reports, start
+from tests.virtual.failover import IS_LEADER_LINE, ONCE_LINE, leaders, missed_minutes, start_ranked, starts
 
-WINDOW_END = "02:02:10"
+CRONTAB = f"2 * * * * root leader is-leader && report\n{ONCE_LINE}"
+ASKING_CRONTAB = CRONTAB.replace("is-leader", "is-leader --timeout 1s")
+WINDOW_END, LONG_WINDOW_END = "02:02:10", "02:02:45"
+
+
+def start(cluster):
+    """Start a and b without preemption, and return them at 02:01:30."""
+    machines = start_ranked(cluster, dict.fromkeys("ab", CRONTAB), election="")
+    cluster.wait_until("02:01:30")
+    return machines
+
+
+def assert_run_starts_on_a(cluster):
+    """Wait until every call has ended, and check that the run has started once and is not called missed."""
+    cluster.wait_until("02:02:50")
+    assert starts(cluster, "report") == ["02:02 a"]
+    assert not any(missed_minutes(machine) for machine in cluster.machines if machine.is_agent_responsive)
 
 
 @pytest.mark.parametrize("command", ["step-down", "step-down --drain", "pause", "pause --drain"])
 def test_command_waits_for_the_due_line(cluster, command):
-    """The hand-over confirms the minute, so the old leader's cron can then be stopped for maintenance."""
+    """The old leader's cron can then be stopped for maintenance."""
     a, b = start(cluster)
     cluster.wait_until("02:01:57.5")
     assert a.output_of(f"leader {command}").count("/etc/cron.d/jobs:1 is due now") == 1
     assert WINDOW_END <= cluster.time <= "02:02:11"
     a.cron.stop()
-    assert_run_starts_on_a_without_report(cluster)
+    assert_run_starts_on_a(cluster)
     assert leaders(b) == "a b"
 
 
+@pytest.mark.parametrize(
+    "crontab", [ASKING_CRONTAB, pytest.param(CRONTAB, marks=pytest.mark.slow)], ids=["asks", "claims"]
+)
 @pytest.mark.parametrize("skew_s", [-1.9, 1.9])
 @pytest.mark.parametrize("time", ["02:01:56", "02:01:59.5", "02:02:00", "02:02:01.5", "02:02:10"])
-def test_pause_near_the_due_time_starts_the_job_exactly_once(cluster, time, skew_s):
+def test_pause_near_the_due_time_starts_the_job_exactly_once(cluster, time, skew_s, crontab):
     """Cron calls at 02:02:01 on a, and 1.9 s earlier or later on b.
 
-    Without the wait, a pause at 02:01:59.5 would lose the run if b is ahead, and one at 02:02:01.5 would
-    repeat it if b is behind.
+    Without the wait, a pause at 02:01:59.5 would lose a run that only asks if b is ahead, and one at
+    02:02:01.5 would repeat it if b is behind.
     """
-    a, b = start_ranked(cluster, dict.fromkeys("ab", CRONTAB), election="")
+    a, b = start_ranked(cluster, dict.fromkeys("ab", crontab), election="")
     b.step_clock(skew_s)
     cluster.wait_until(time)
     a.output_of("leader pause")
     cluster.wait_until("02:02:45")
     assert cluster.job("report").nodes == ["b" if time < "02:01:57" else "a"]
-    assert (b.leads(), reports(a), reports(b)) == (True, [], [])
+    assert b.leads()
 
 
 @pytest.mark.parametrize(
@@ -81,7 +102,7 @@ def test_pause_of_top_waits_for_the_due_line(cluster):
     cluster.wait_until("02:01:57.5")
     a.call(lambda: asyncio.run(DashboardSocketClient(str(a.socket), timeout_s=1).pause()))
     assert cluster.time == WINDOW_END
-    assert_run_starts_on_a_without_report(cluster)
+    assert_run_starts_on_a(cluster)
     assert b.leads()
 
 
@@ -92,29 +113,29 @@ def test_cancelled_pause_changes_nothing(cluster):
     pause = a.begin("leader pause")
     cluster.wait(seconds=2)
     pause.kill()
-    assert_run_starts_on_a_without_report(cluster)
+    assert_run_starts_on_a(cluster)
     assert a.leads()
 
 
 def test_stop_waits_for_the_due_line(cluster):
-    """The successor continues from the confirmed minute."""
+    """The successor finds the run taken."""
     a, b = start(cluster)
     cluster.wait_until("02:01:57.5")
     a.stop_agent()
     assert WINDOW_END <= cluster.time <= "02:02:11"
-    assert_run_starts_on_a_without_report(cluster)
+    assert_run_starts_on_a(cluster)
     assert b.leads()
 
 
 def test_reload_waits_for_the_due_line(cluster):
-    """The leader confirms the minute before it reloads, so a later successor has nothing to report either."""
+    """A later successor does not repeat the run either."""
     a, b = start(cluster)
     cluster.wait_until("02:01:59.9")
     a.reload_agent()
     assert cluster.time >= WINDOW_END
     cluster.wait_for(a.leads, within_s=2)
     a.stop_agent()
-    assert_run_starts_on_a_without_report(cluster)
+    assert_run_starts_on_a(cluster)
     assert leaders(b) == "a b"
 
 
@@ -127,7 +148,7 @@ def test_preemption_waits_for_the_due_line(cluster):
     preferred.output_of("leader resume")
     cluster.wait_for(preferred.leads, step_s=0.5)
     assert WINDOW_END <= cluster.time <= "02:02:15"
-    assert_run_starts_on_a_without_report(cluster)
+    assert_run_starts_on_a(cluster)
 
 
 INTERRUPTIONS = {
@@ -158,3 +179,86 @@ def test_leaders_that_stop_within_one_heartbeat_hand_over_to_a_running_node(clus
     for _ in range(3):
         cluster.leader().stop_agent()
         cluster.wait_for(lambda: any(each.leads() for each in cluster.machines), within_s=0.5, step_s=0.05)
+
+
+# A line that claims, and has no start.
+
+
+def run_on_a_mere_yes(a) -> None:
+    """Edit the leader's line so shortly before it is due that cron reads it, but the scanner does not."""
+    a.cluster.wait_until("02:02:00.9")
+    a.write_crontab(CRONTAB.replace("&& report", "&& report --all"))
+
+
+PLANNED_HANDOVERS = {
+    "step-down": lambda machine: machine.output_of("leader step-down"),
+    "pause": lambda machine: machine.output_of("leader pause"),
+    "stop": lambda machine: machine.stop_agent(),
+}
+
+
+@pytest.mark.parametrize("handover", PLANNED_HANDOVERS)
+def test_yes_without_a_claim_delays_the_handover_and_is_not_repeated(cluster, handover):
+    """The call on b waits for a start that nobody records, and would run the job if b led."""
+    a, b = start(cluster)
+    run_on_a_mere_yes(a)
+    cluster.wait_until("02:02:02")
+    PLANNED_HANDOVERS[handover](a)
+    assert LONG_WINDOW_END <= cluster.time <= "02:02:46"
+    assert_run_starts_on_a(cluster)
+    assert b.leads()
+
+
+def test_yes_without_a_claim_delays_a_preemption_and_is_not_repeated(cluster):
+    """The preferred node becomes eligible while its call waits."""
+    election = 'preempt = true\npreempt_delay = "1s"'
+    preferred, a = start_ranked(cluster, dict.fromkeys("ba", CRONTAB), election=election)
+    preferred.output_of("leader pause")
+    cluster.wait_until("02:01:58")
+    preferred.output_of("leader resume")
+    run_on_a_mere_yes(a)
+    cluster.wait_for(preferred.leads, step_s=0.5)
+    assert LONG_WINDOW_END <= cluster.time <= "02:02:50"
+    assert_run_starts_on_a(cluster)
+
+
+def test_hung_cron_hands_over_at_second_45_and_costs_one_reported_run(cluster):
+    """The follower cannot tell a hung cron from a yes without a claim."""
+    a, b = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE), election="")
+    cluster.wait_until("02:01:30")
+    a.cron.hang()
+    cluster.wait_for(b.leads, within_s=90, step_s=0.5)
+    assert LONG_WINDOW_END <= cluster.time <= "02:02:46"
+    cluster.wait_until("02:03:30")
+    assert (starts(cluster, "report"), missed_minutes(b)) == (["02:01 a", "02:03 b"], ["02:02"])
+
+
+def test_forced_step_down_does_not_wait_and_saves_the_run_of_a_hung_cron(cluster):
+    """The successor's call is still waiting."""
+    a, _ = start(cluster)
+    a.cron.hang()
+    cluster.wait_until("02:02:05")
+    a.output_of("leader step-down --force")
+    assert cluster.time == "02:02:05"
+    cluster.wait(seconds=1)
+    assert starts(cluster, "report") == ["02:02 b"]
+
+
+@pytest.mark.parametrize("fault", ["dead cron", "missing crontab"])
+def test_cron_fault_just_before_the_due_time_hands_over_in_time_for_the_run(cluster, fault):
+    """The leader cannot have got a yes."""
+    a, b = start(cluster)
+    cluster.wait_until("02:01:54")
+    (a.cron.stop if fault == "dead cron" else a.remove_crontab)()
+    cluster.wait_until("02:02:50")
+    assert (starts(cluster, "report"), missed_minutes(b)) == (["02:02 b"], [])
+
+
+def test_disabled_line_delays_a_handover_only_until_second_10(cluster):
+    """It has no start, not even a recorded skip, since the leader's cron hangs."""
+    a, _ = start(cluster)
+    a.output_of("leader job disable --all")
+    a.cron.hang()
+    cluster.wait_until("02:02:02")
+    a.output_of("leader step-down")
+    assert WINDOW_END <= cluster.time <= "02:02:11"

@@ -184,7 +184,7 @@ COMMAND_ERRORS = [
     ("run right", 2, "also runs left"),
     ("run percent", 1, "leader doctor"),
     ("run never", UNDECIDED, "without starting never"),
-    *((f"{action} {shlex.quote(PLAIN)}", 1, "is-leader") for action in ("run", "disable", "logs")),
+    *((f"{action} {shlex.quote(PLAIN)}", 1, "is-leader") for action in ("run", "logs")),
 ]
 REQUEST_ERRORS = [
     ("disable", {"for_ms": 0}, 400),

@@ -2,22 +2,12 @@
 
 import pytest
 
-from tests.virtual.failover import IS_LEADER_LINE, findings, leaders, start_ranked, starts
+from tests.virtual.failover import IS_LEADER_LINE, findings, leaders, missed_minutes, start_ranked, starts
 
 CAUSE = "the leader command is missing on a"
 
 
-def lost_run_reports(machine):
-    """Return the messages of a node's reports about runs that may be lost."""
-    return [report["message"] for report in machine.get("/v1/uncertain-runs")["reports"]]
-
-
-def outcomes(machine):
-    """Return the outcome of the last run of each `is-leader` job."""
-    return [result["outcome"] for result in machine.get("/v1/annotations")["is_leader_results"]]
-
-
-@pytest.mark.parametrize("user", ["root", "nobody"])
+@pytest.mark.parametrize("user", ["root", "www-data"])
 def test_leader_without_its_command_hands_over_after_a_minute_and_returns_after_the_repair(cluster, user):
     """The other node reports the lost run, and names the cause. The line's user needs no permission."""
     a, b = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE.replace("root", user)))
@@ -25,10 +15,9 @@ def test_leader_without_its_command_hands_over_after_a_minute_and_returns_after_
     a.has_command = False
     cluster.wait_until("02:03:29")
     assert leaders(b) == "a"
-    assert "led" not in outcomes(b)
     cluster.wait_until("02:10:30")
     assert leaders(b) == "a b"
-    assert [CAUSE in message for message in lost_run_reports(b)] == [True]
+    assert missed_minutes(b) == ["02:03"]
     assert findings(b, "node-cron-not-ready") == CAUSE
     assert CAUSE in b.run("leader health").output
     assert [sent.text.startswith(CAUSE) for sent in cluster.alerts.received] == [False, True]
@@ -44,18 +33,17 @@ def test_leader_without_its_command_hands_over_after_a_minute_and_returns_after_
     ("since", "until", "is_run_lost"),
     [("02:02:10", "02:02:24", False), ("02:02:05", "02:02:52", False), ("02:02:53", "02:03:07", True)],
 )
-def test_upgrade_keeps_the_term_and_is_reported_only_if_a_run_was_due(cluster, since, until, is_run_lost):
-    """Pip removes the command while it replaces the files."""
+def test_upgrade_causes_a_report_and_a_handover_only_if_a_run_was_due(cluster, since, until, is_run_lost):
+    """Pip removes the command while it replaces the files. A due line then looks as if cron had hung."""
     a, b = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE))
     cluster.wait_until(since)
     a.has_command = False
     cluster.wait_until(until)
     a.has_command = True
     cluster.wait_until("02:05:30")
-    assert leaders(b) == "a"
+    assert leaders(b).startswith("a b") == is_run_lost
     assert ("02:03 a" not in starts(cluster, "report")) == is_run_lost
-    assert ["lacked the leader command" in message for message in lost_run_reports(a)] == [True] * is_run_lost
-    assert b.run("leader health").result == is_run_lost
+    assert missed_minutes(a) == ["02:03"] * is_run_lost
 
 
 def test_leader_without_its_command_and_without_a_successor_is_critical(cluster):

@@ -11,7 +11,6 @@ TARGETS = {
     "status": ["/v1/verdict", "/v1/job-status", "/v1/scanned-leaders", "/v1/annotations", "/v1/safeguards"],
     "status default": ["/v1/history"],
     "jobs": ["/v1/verdict", "/v1/job-status", "/v1/scanned-leaders", "/v1/annotations"],
-    "history": ["/v1/uncertain-runs"],
 }
 
 

@@ -220,7 +220,6 @@ def test_move_with_a_slow_second_service_keeps_clear_of_a_due_line(cluster):
     assert cluster.leader() is not leader
     assert cluster.job("sync").minutes[-3:] == ["01:58", "01:59", "02:00"]
     assert "the command was killed" in leader.services["mailer"].output
-    assert cluster.leader().get("/v1/uncertain-runs")["reports"] == []
 
 
 def test_service_runs_and_has_one_copy_while_the_feature_is_down(cluster, monkeypatch):

@@ -9,7 +9,6 @@ from tests.virtual.feature_faults import FAULTS, FeatureFaults
 ROUTES = {
     "alerts": "/v1/problems",
     "inventory": "/v1/inventory",
-    "cron_failover": "/v1/uncertain-runs",
     "leadership_history": "/v1/history",
     "job_history": "/v1/jobs",
     "safeguards": "/v1/safeguards",
@@ -101,19 +100,6 @@ def test_follower_sends_the_alert_while_alerts_are_down_on_the_leader(faults, cl
         run_job(leader, "backup", 3)
         (alert,) = expect_after(cluster, 1, "backup failed")
     assert alert.sender == follower.name
-
-
-def test_uncertain_run_that_is_found_while_alerts_are_down_is_sent_after_their_recovery(faults, cluster):
-    """The leader dies just before an `is-leader` line is due, and its successor's alerts cannot start."""
-    cluster.start("* * * * * root leader is-leader && report\n", TWO_NODES)
-    leader, (successor,) = cluster.leader(), cluster.followers()
-    with faults.planted(["alerts.start", "alerts.task"], successor):
-        cluster.wait_until("01:57:59.5")
-        leader.agent.kill()
-        expect_after(cluster, 1)
-        assert "scheduled jobs may not have run" in successor.log
-    cluster.wait(minutes=2)
-    cluster.alerts.expect("may not have run")
 
 
 def test_commands_work_on_an_agent_whose_features_failed_to_start(faults, cluster):
