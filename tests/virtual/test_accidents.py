@@ -219,9 +219,9 @@ MUTANTS = [
     (
         Rule.REPEATED,
         "stopped_cron:follower:short",
-        "leader/fastpath.py",
-        "message)\n    return code",
-        "message)\n    return code if arguments else 0",
+        "leader/guards/line_claim.py",
+        "        return EXIT_NOT_LEADER",
+        "        return EXIT_LEADER",
     ),
     (Rule.UNREPORTED, "stopped_cron:all:short", *UNALERTED_JOBS),
     (

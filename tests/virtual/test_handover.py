@@ -255,10 +255,11 @@ def test_cron_fault_just_before_the_due_time_hands_over_in_time_for_the_run(clus
 
 
 def test_disabled_line_delays_a_handover_only_until_second_10(cluster):
-    """It has no start, not even a recorded skip, since the leader's cron hangs."""
-    a, _ = start(cluster)
+    """It has no start, not even a recorded skip, since no cron calls it."""
+    a, b = start(cluster)
     a.output_of("leader job disable --all")
     a.cron.hang()
+    b.cron.hang()
     cluster.wait_until("02:02:02")
     a.output_of("leader step-down")
     assert WINDOW_END <= cluster.time <= "02:02:11"

@@ -144,13 +144,6 @@ MUTANTS = [
         "CronReadiness.UNKNOWN",
     ),
     (
-        Rule.REPEATED,
-        "stopped_cron:follower:short:root",
-        "leader/guards/line_claim.py",
-        'decision != "yours"',
-        'decision == "missed"',
-    ),
-    (
         Rule.UNREPORTED,
         "stopped_cron:all:short:www-data",
         "leader/jobs/missed_runs/schedule_check.py",

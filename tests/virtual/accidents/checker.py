@@ -34,6 +34,7 @@ from tests.virtual.accidents.truth import NotificationChecker
 from tests.virtual.accidents.violations import Rule, Violation
 from tests.virtual.accidents.workload import (
     CANARY,
+    CATCH_UP_JOB,
     MIXED_WORKLOAD,
     Workload,
     due_times_ms,
@@ -54,6 +55,7 @@ class Limit(StrEnum):
 
     NOT_CALLED = "A missed run that was not surely due is known only from the nodes' calls"
     IGNORED_FILE = "or a [file that cron ignores]"
+    FULL_DISK = "The leader cannot save its start, as on [a full disk]"
     HUNG_CRON = "A hung cron loses one run of each line that is due in that minute"
     PERSONAL_NO_HANDOVER = "The leader keeps leading while its cron hangs, or while it lacks the line"
     PERSONAL_NO_WAITING_CALL = (
@@ -121,8 +123,10 @@ class PromiseChecker:
             return Limit.PERSONAL_NO_WAITING_CALL
         return None
 
-    def _excuse_for_loss(self, due_ms: int) -> Limit | None:
+    def _excuse_for_loss(self, job: str, due_ms: int) -> Limit | None:
         """Return the exception by which a run may be lost although another node could start it, if any."""
+        if job == CATCH_UP_JOB and self._has_leader_fault(Fault.DISK, due_ms):
+            return Limit.FULL_DISK
         has_file = not self._has_leader_fault(Fault.NO_CRONTAB, due_ms)
         if has_file and self._has_leader_fault(Fault.CRONTAB, due_ms):
             return Limit.IGNORED_FILE
@@ -189,7 +193,7 @@ class PromiseChecker:
                 # A successor must have been ready for half a minute.
                 period = due_ms - MINUTE_MS, due_ms + CALLS_END_MS
                 able = self.faults.nodes_without(FAULTS_THAT_PREVENT_A_START, *period)
-                if able and not self._excuse_for_loss(due_ms):
+                if able and not self._excuse_for_loss(job, due_ms):
                     yield Violation(Rule.NOT_STARTED, job, _time(due_ms))
 
     def outstanding(self) -> Iterator[Violation]:

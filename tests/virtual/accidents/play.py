@@ -12,7 +12,14 @@ from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
 from tests.virtual.accidents.service_truth import untrue_service_notifications
 from tests.virtual.accidents.tables import ACCIDENTS, Target
 from tests.virtual.accidents.violations import Violation
-from tests.virtual.accidents.workload import CANARY, CRONTAB, MIXED_WORKLOAD, SYNC_DURATION_S, Workload
+from tests.virtual.accidents.workload import (
+    CANARY,
+    CATCH_UP_JOB,
+    CRONTAB,
+    MIXED_WORKLOAD,
+    SYNC_DURATION_S,
+    Workload,
+)
 from tests.virtual.harness.cluster import NAMES
 from tests.virtual.service_helpers import count_terms
 
@@ -99,7 +106,7 @@ def play_accidents(
 def _wait_for_batched_news(cluster, checker: PromiseChecker) -> None:
     """After an outage with a late run, wait for the message that may follow the last one by 15 minutes."""
     has_late_run = any(
-        it.tick_ms and it.at_ms - it.tick_ms > MINUTE_MS for it in cluster.job("backup").starts
+        it.tick_ms and it.at_ms - it.tick_ms > MINUTE_MS for it in cluster.job(CATCH_UP_JOB).starts
     )
     until_ms = max((sent.at_ms + BATCH_INTERVAL_MS for sent in cluster.alerts.received), default=0)
     while has_late_run and any(checker.outstanding()) and cluster.wall_ms() < until_ms:

@@ -31,6 +31,7 @@ PLAIN_SCHEDULES = {"sync": "* * * * *", "report": "0 * * * *", "invoices": "0 2 
 GENERATED_NAME = re.compile(rf"\b({'|'.join(JOBS)})-[a-z2-7]{{10}}\b")
 PERSONAL_LINE = re.compile(r"(?<!/)crontabs/\w+:(\d+)")
 """What an alert calls a job from a personal crontab."""
+CATCH_UP_JOB = "backup"
 CANARY = "canary"
 """Its run of 02:01 fails in every accident, which shows whether alerts can be sent."""
 SYNC_DURATION_S = 40
