@@ -120,7 +120,10 @@ def test_hung_lookups_delay_only_the_post_requests_of_other_users(
     # The operator deletes another job's output, or there would be none left to deny to the guest.
     run_job(node, "other", 1, b"output")
     posts = [path.replace("default/delete-output", "other/delete-output") for path in posts]
-    waiting = {(uid, path): send(uid, "POST", path) for uid in (GUEST, JOB_USER, OPERATOR) for path in posts}
+    # The routes of an `is-leader` line check the user only if the body is valid.
+    bodies = {path: {"nonce": "call"} if path.endswith(("/line", "/line-started")) else {} for path in posts}
+    users = GUEST, JOB_USER, OPERATOR
+    waiting = {(uid, path): send(uid, "POST", path, **bodies[path]) for uid in users for path in posts}
     for path in reads:
         for uid in (ROOT, GUEST, JOB_USER, OPERATOR):
             with send(uid, "GET", path) as client:
