@@ -83,10 +83,11 @@ def test_alert_has_the_output_of_the_failed_job_and_its_recovery_has_none(node: 
 
 
 def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(node: Machine) -> None:
-    """An `is-leader` line, which cannot be disabled, causes no error."""
+    """An `is-leader` line that claims is disabled too. One that only asks cannot be, and causes no error."""
     stop, start = map(readme_script, blocks("sh", "Stopping all jobs for a migration"))
     jobs = "".join(f"{RARELY} LEADER_JOB={job} true\n" for job in ("busy", "new", "retired"))
-    install_crontab(node, f"{RARELY} leader is-leader && true\n{GUARD}{jobs}", "retired")
+    claims, asks = "LEADER_JOB=plain leader is-leader && true", "test -d / && leader is-leader && true"
+    install_crontab(node, f"{RARELY} {claims}\n{RARELY} {asks}\n{GUARD}{jobs}", "retired")
     node.do("leader job disable retired")
     node.do("systemd-run leader once busy -c 'touch /run/busy; sleep 30; rm /run/busy'")
     until(lambda: node.succeeds("test -e /run/busy"), "a job runs")
@@ -95,7 +96,9 @@ def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(nod
     node.do(stop, within_s=180)
     assert not node.succeeds("test -e /run/busy")
     assert node.do(call_all) == ""
+    assert node.succeeds("leader jobs | grep '^plain .* disabled'")
     node.do(start)
+    assert node.succeeds("leader jobs | grep '^plain ' | grep -v disabled")
     assert node.do(call_all).split() == ["busy", "new"]
 
 
