@@ -46,6 +46,10 @@ repetitions, or the time for which a row was observed.
 
 {others}
 
+- Outside cron, `is-leader` takes turns with the previous release's, on nodes that have 20 claiming lines.
+- A claiming call takes turns with `leader-once` under Debian's cron. Each is timed from its call until its
+  job starts, and its memory is that of its largest process. The 200 lines run on one node, and their
+  latest start counts from the due time, so it includes the second that cron itself waits.
 - In the rows with waiting jobs, each agent has its unit's `CPUWeight` against the jobs. Without a weight,
   they share one control group, as in a container. Both nodes' jobs run on the same two cores.
 - The four kinds of stress run together for 15 minutes, each at leases of 1, 2, 5 and 10 s. Their 48 agents

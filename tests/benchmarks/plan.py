@@ -99,6 +99,7 @@ PLAN: tuple[Group, ...] = (
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
     (Step("package", "", (), None, 1.5),),
     (Step("job_cost", "", (), ("--quick",), 0.8, 0.4),),
+    (Step("line_cost", "", (), ("--quick",), 4.5, 3.0),),
     (Step("output", "", (), ("--times", "1"), 0.6, 0.3),),
     (Step("commands", "", (), ("--quick",), 3.0, 0.3),),
     (Step("status", "", (), ("--times", "5"), 0.6, 0.3),),
@@ -108,7 +109,7 @@ PLAN: tuple[Group, ...] = (
     (Step("job_controls", "", (), (), 4.0, 4.0),),
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
-    (Step("ticks", "", (), ("--clusters", "3", "--fault", "killed for 20 s"), 18.0, 3.5),),
+    (Step("ticks", "", (), ("--clusters", "3", "--fault", "killed for 20 s"), 27.0, 4.0),),
 )
 
 STEPS = tuple(step for group in PLAN for step in group)

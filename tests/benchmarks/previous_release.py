@@ -88,11 +88,13 @@ def install_checkout(directory: Path) -> Release:
     return version
 
 
-def create_cluster(stack: ExitStack, release: Release, more: str = "", crontab: str = "") -> Cluster:
+def create_cluster(
+    stack: ExitStack, release: Release, more: str = "", crontab: str = "", lease: str = "4s"
+) -> Cluster:
     """Start servers, and two agents of one version. `more` extends their configuration."""
     quorum = stack.enter_context(quorum_of(3))
     cluster = Cluster(
-        stack.enter_context(short_directory()), Settings(quorum.urls, "4s", more=more), "ab", quorum
+        stack.enter_context(short_directory()), Settings(quorum.urls, lease, more=more), "ab", quorum
     )
     for node in cluster.nodes.values():
         node.program = release.command

@@ -41,10 +41,11 @@ METHODS = {
     "footprint-100-elections": _IDLE,
     "footprint-500-lines": _IDLE,
     "footprint-full-history": _IDLE,
+    "line-cost": StepMethod("10 s", "1 burst"),
     "job-cost": StepMethod("10 s", "9 rounds of 20"),
     "once": StepMethod("10 s", "100"),
     "package": StepMethod("10 s", "15 rounds of 7"),
-    "ticks": StepMethod("10 s", "15 for each fault"),
+    "ticks": StepMethod("10 s", "15 or 30 for each fault"),
     "container-cron": StepMethod("10 s", "2 bursts"),
     "container-log": StepMethod("10 s", "7"),
     "deadline": StepMethod("2 s", "50"),
@@ -83,8 +84,16 @@ LOCK_ON_TWO_NODES = "200 wait for one lock, on two nodes"
 MANY_LOCKS = "200 wait for 200 locks that another node frees together"
 MANY_LOCKS_UNWEIGHTED = f"{MANY_LOCKS}, without a CPU weight"
 ONE_PARENT = "200 wait for one parent on another node"
-ONCE_LOSSES = "Missed or repeated under `leader-once`, in faults that leave a majority"
-PLANNED_LOSSES = "Missed or repeated under `is-leader`, in planned hand-overs"
+ON_LEADER, ON_FOLLOWER = "on the leader", "on a follower"
+LINE_USERS = ("root", "www-data")
+CALLERS = ("called directly", "from a script", "in `sh -c`")
+OUTSIDE_CRON = "`is-leader` outside cron, {}, {}"
+CLAIMING_CALL = "Time and peak memory of a claiming call as {}, against `leader-once`"
+LINES_DUE_TOGETHER = "Missed or repeated, of 200 `is-leader` lines of {} due together, and the latest start"
+REPEATED_RUNS = "Started twice under `leader-once` or `is-leader`, in all faults"
+AVOIDABLE_MISSES = "Missed under either guard, where the design allows every run"
+WORSE_FAULTS = "Faults in which `is-leader` misses more than `leader-once` beside it, beyond chance"
+UNCLAIMED_STARTS = "Started by an `is-leader` line without a claim"
 UNREPORTED_MISSES = "Missed under either guard, and not reported"
 
 COMPARISONS = (
@@ -140,7 +149,23 @@ OTHERS = (
         "Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed"), "1"
     ),
     *(PublishedRow(case, "package", case, ("time",)) for case in PACKAGED_GUARDS),
-    *(PublishedRow(case, "ticks", case) for case in (ONCE_LOSSES, PLANNED_LOSSES, UNREPORTED_MISSES)),
+    *(
+        PublishedRow(case, "line-cost", case, ("time", "time ratio"))
+        for role in (ON_LEADER, ON_FOLLOWER)
+        for case in (OUTSIDE_CRON.format(role, caller) for caller in CALLERS)
+    ),
+    *(
+        PublishedRow(case, "line-cost", case, ("time", "time ratio", "RSS", "memory ratio"))
+        for case in map(CLAIMING_CALL.format, LINE_USERS)
+    ),
+    *(
+        PublishedRow(case, "line-cost", case, ("not started once", "latest start"))
+        for case in map(LINES_DUE_TOGETHER.format, LINE_USERS)
+    ),
+    *(
+        PublishedRow(case, "ticks", case)
+        for case in (REPEATED_RUNS, AVOIDABLE_MISSES, WORSE_FAULTS, UNREPORTED_MISSES, UNCLAIMED_STARTS)
+    ),
     PublishedRow(
         "Jobs missed or repeated, of 200 due in one second",
         "once",

@@ -3,33 +3,46 @@
     python -m tests.benchmarks.ticks [--clusters 15] [--fault WORDS]
 
 Three nodes run real cron daemons at the default lease, with clocks up to 2 s apart. Each cluster gives every
-fault one run. Needs root. Goals: `leader-once` starts each run once while a majority is up, `is-leader &&`
-does so in planned hand-overs, and every run that either of them misses is reported.
+fault one run, or two if it is aimed at a claim. Needs root.
+
+Goals: neither `leader-once` nor `is-leader &&` starts a run twice, or misses one that it could start. Every
+miss is reported. Where both are due, `is-leader &&` misses no more than `leader-once`, beyond chance.
 """
 
 import argparse
 import os
 import shutil
 import sys
+from collections import Counter
 from collections.abc import Sequence
+from math import comb
 
 from tests.benchmarks.goals import check_max, exit_code
-from tests.benchmarks.published import ONCE_LOSSES, PLANNED_LOSSES, UNREPORTED_MISSES
+from tests.benchmarks.published import (
+    AVOIDABLE_MISSES,
+    REPEATED_RUNS,
+    UNCLAIMED_STARTS,
+    UNREPORTED_MISSES,
+    WORSE_FAULTS,
+)
 from tests.benchmarks.rows import Figure, Row, part, record
-from tests.benchmarks.ticks_cron import IS_LEADER, LOCK, ONCE, RunOutcome, measure
-from tests.benchmarks.ticks_faults import FAULTS, NO_FAULT
+from tests.benchmarks.ticks_cron import RunOutcome, measure
+from tests.benchmarks.ticks_faults import FAULTS, IS_LEADER, LOCK, NO_FAULT, ONCE
 
 COLUMNS = {ONCE: "`leader-once`", IS_LEADER: "`leader is-leader &&`", LOCK: "Redis lock"}
+SIGNIFICANCE = 0.05
+"""A difference is beyond chance if equally good guards would show it less often than this."""
 
 
 def count_outcomes(outcomes: Sequence[RunOutcome]) -> tuple[Figure, ...]:
-    """Count the runs, the losses, the reported losses, and the warnings about runs that started once."""
+    """Count the runs, the losses, their reports, the false alarms, and the claims that a fault hit."""
     counts = {
         "runs": len(outcomes),
         "missed": sum(run.starts == 0 for run in outcomes),
         "twice": sum(run.starts > 1 for run in outcomes),
         "reported": sum(run.starts != 1 and run.is_reported for run in outcomes),
         "false alarms": sum(run.starts == 1 and run.is_reported for run in outcomes),
+        "claims hit": sum(run.is_claim_hit for run in outcomes),
     }
     return tuple(Figure(name, count, "") for name, count in counts.items())
 
@@ -37,10 +50,10 @@ def count_outcomes(outcomes: Sequence[RunOutcome]) -> tuple[Figure, ...]:
 def build_rows(outcomes: Sequence[RunOutcome]) -> list[Row]:
     """Return one row for each fault that was applied and each guard."""
     return [
-        Row(part(), fault.name, column, count_outcomes(runs))
-        for fault in (NO_FAULT, *FAULTS)
+        Row(part(), name, column, count_outcomes(runs))
+        for name in dict.fromkeys(fault.name for fault in (NO_FAULT, *FAULTS))
         for guard, column in COLUMNS.items()
-        if (runs := [run for run in outcomes if (run.fault, run.guard) == (fault, guard)])
+        if (runs := [run for run in outcomes if (run.fault.name, run.guard) == (name, guard)])
     ]
 
 
@@ -49,25 +62,48 @@ def format_table(rows: Sequence[Row]) -> str:
     counts = {(row.case, row.who): {each.name: each.value for each in row.figures} for row in rows}
     lines = [["fault", "runs", *COLUMNS.values()], ["---", "---:", *["---"] * len(COLUMNS)]]
     for fault in dict.fromkeys(row.case for row in rows if row.who in COLUMNS.values()):
-        cells = [_format_losses(counts[fault, column]) for column in COLUMNS.values()]
-        lines.append([fault, f"{counts[fault, COLUMNS[ONCE]]['runs']:g}", *cells])
+        cells = [_format_losses(counts.get((fault, column))) for column in COLUMNS.values()]
+        lines.append([fault, f"{counts[fault, COLUMNS[IS_LEADER]]['runs']:g}", *cells])
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
-def _format_losses(counts: dict[str, float]) -> str:
+def _format_losses(counts: dict[str, float] | None) -> str:
+    if counts is None:
+        return "not due"
     losses = ", ".join(f"{counts[name]:g} {name}" for name in ("missed", "twice") if counts[name])
     return f"{losses} ({counts['reported']:g} reported)" if counts["reported"] else losses or "none"
 
 
+def is_worse_beyond_chance(misses: int, other_misses: int, runs: int) -> bool:
+    """Return whether a guard misses more than another in as many runs, by Fisher's exact test, one-sided.
+
+    Of 15 runs each, 3 misses against none can be chance, but 4 cannot.
+    """
+    total = misses + other_misses
+    as_uneven = sum(comb(runs, count) * comb(runs, total - count) for count in range(misses, total + 1))
+    return as_uneven / comb(2 * runs, total) < SIGNIFICANCE
+
+
+def count_worse_faults(outcomes: Sequence[RunOutcome]) -> int:
+    """Count the faults in which `is-leader` misses more than `leader-once`, beyond chance."""
+    runs = Counter(run.fault.name for run in outcomes if run.guard == ONCE)
+    misses = Counter((run.fault.name, run.guard) for run in outcomes if run.starts == 0)
+    return sum(
+        is_worse_beyond_chance(misses[name, IS_LEADER], misses[name, ONCE], runs[name]) for name in runs
+    )
+
+
 def check_goals(outcomes: Sequence[RunOutcome]) -> None:
-    """Record and print the number of runs that miss each goal."""
-    losses = [run for run in outcomes if run.starts != 1 and run.guard != LOCK]
-    for goal, count in {
-        ONCE_LOSSES: sum(run.guard == ONCE and run.fault.keeps_majority for run in losses),
-        PLANNED_LOSSES: sum(run.guard == IS_LEADER and run.fault.is_planned for run in losses),
-        UNREPORTED_MISSES: sum(run.starts == 0 and not run.is_reported for run in losses),
-    }.items():
-        print(f"{goal}: {count}, {check_max(goal, count, 0, 'runs')}")
+    """Record and print the number of runs or faults that miss each goal."""
+    misses = [run for run in outcomes if run.starts == 0 and run.guard != LOCK]
+    for goal, count, unit in (
+        (REPEATED_RUNS, sum(run.starts > 1 and run.guard != LOCK for run in outcomes), "runs"),
+        (AVOIDABLE_MISSES, sum(run.fault.allows_every_run for run in misses), "runs"),
+        (WORSE_FAULTS, count_worse_faults(outcomes), "faults"),
+        (UNREPORTED_MISSES, sum(not run.is_reported for run in misses), "runs"),
+        (UNCLAIMED_STARTS, sum(run.is_unclaimed for run in outcomes), "runs"),
+    ):
+        print(f"{goal}: {count}, {check_max(goal, count, 0, unit)}")
 
 
 def main() -> int:

@@ -1,19 +1,31 @@
 """The faults of `ticks.py`. Each strikes around the start of a minute, and repairs itself."""
 
+import os
+import select
+import signal
+import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 
 from tests.support.agents import term_of
-from tests.support.cron_cluster import CronCluster, CronNode
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.polling import until
 from tests.support.redis_servers import RedisServers
 
+ONCE, IS_LEADER, LOCK = GUARDS = ("once", "is-leader", "set-nx")
 LOCK_SERVER = 0
 """The index of the Redis server that also holds the lock."""
 CRON_REPAIR_AT_S = 28
 """When a fault of cron ends, in seconds after the minute."""
+HUNG_CRON_REPAIR_AT_S = 50
+"""A hung cron outlasts every wait of that minute, including the hand-over at second 45."""
+CLAIM_TIMEOUT_AT_S = 20
+"""When a fault stops waiting for the claim that it is aimed at, in seconds after the minute."""
+START_WAIT_S = 1
+"""A caller that has its yes starts the job within this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,17 +37,26 @@ class FaultTarget:
     leader: CronNode
     server: int
     minute: int
+    jobs: Mapping[str, str]
+    """The name under which each guard claims the run of this minute."""
 
 
 @dataclass(frozen=True, slots=True)
 class CronFault:
-    """A fault that begins within `period_s` around the minute. `apply` returns after the repair."""
+    """A fault that begins within `period_s` around the minute. `apply` returns after the repair.
+
+    If the fault is aimed at a claim, `apply` returns whether it has hit that claim.
+    """
 
     name: str
-    apply: Callable[[FaultTarget], None]
+    apply: Callable[[FaultTarget], bool | None]
     period_s: tuple[float, float] = (-4, 4)
-    is_planned: bool = False
-    keeps_majority: bool = True
+    allows_every_run: bool = True
+    """Whether the design lets `leader-once` and `is-leader` start every run despite this fault."""
+    aimed_at: str = ""
+    """The guard whose claim the fault interrupts, if any. `apply` must then begin before the minute."""
+    guards: tuple[str, ...] = GUARDS
+    """The guards that have a line for its minute."""
 
 
 def stop_agent(target: FaultTarget) -> None:
@@ -76,6 +97,56 @@ def freeze_agent(target: FaultTarget, *, for_s: float) -> None:
     """Suspend the leader's agent."""
     with target.leader.paused():
         time.sleep(for_s)
+
+
+def kill_agent_in_claim(target: FaultTarget, *, guard: str, for_s: float) -> bool:
+    """Kill the leader's agent in the middle of a guard's claim, and start it again later."""
+    is_hit = _signal_in_claim(target, guard, signal.SIGKILL)
+    kill_agent(target, for_s=for_s - START_WAIT_S)
+    return is_hit
+
+
+def freeze_agent_in_claim(target: FaultTarget, *, guard: str, for_s: float) -> bool:
+    """Suspend the leader's agent in the middle of a guard's claim."""
+    is_hit = _signal_in_claim(target, guard, signal.SIGSTOP)
+    freeze_agent(target, for_s=for_s - START_WAIT_S)
+    return is_hit
+
+
+def _signal_in_claim(target: FaultTarget, guard: str, number: signal.Signals) -> bool:
+    """Send a signal to the leader's agent as soon as the first server has stored a guard's claim.
+
+    From then until the caller has its answer, the other nodes count the run as taken, although it has not
+    started. That lasts only milliseconds, so a fault at a fixed time would hardly ever hit it. Instead this
+    waits for the notice that a server publishes with the claim, at real-time priority.
+
+    Return after `START_WAIT_S`, and say whether the signal came in time: the job has then not started.
+    """
+    pid, job = target.leader.pid, f'"{target.jobs[guard]}"'.encode()
+    deadline = target.minute * MINUTE_S + CLAIM_TIMEOUT_AT_S
+    with ExitStack() as stack:
+        subscribers = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in target.servers.urls]
+        for subscriber, url in zip(subscribers, target.servers.urls, strict=True):
+            subscriber.connect(url.removeprefix("unix://"))
+            subscriber.sendall(b"PSUBSCRIBE leader:*:jobs\r\n")
+        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))  # only this thread
+        stack.callback(os.sched_setscheduler, 0, os.SCHED_OTHER, os.sched_param(0))
+        while (timeout_s := deadline - target.cluster.time()) > 0:
+            readable, _, _ = select.select(subscribers, [], [], timeout_s)
+            if any(job in subscriber.recv(65536) for subscriber in readable):
+                break
+        os.kill(pid, number)
+    time.sleep(START_WAIT_S)
+    starts = target.cluster.runs(f"{guard}-{time.localtime(target.minute * MINUTE_S).tm_min}")
+    return timeout_s > 0 and not starts
+
+
+def hang_cron(target: FaultTarget) -> None:
+    """Suspend the leader's cron daemon, and later replace it. A resumed one would start the jobs late."""
+    target.leader.signal_cron(signal.SIGSTOP)
+    target.cluster.sleep_until(target.minute, HUNG_CRON_REPAIR_AT_S)
+    target.leader.stop_cron()
+    target.leader.start_cron()
 
 
 def kill_cron(target: FaultTarget) -> None:
@@ -125,16 +196,41 @@ def _kill_servers(servers: RedisServers, indexes: list[int], for_s: float, *, ke
         servers.restart(index, keep_data=keep_data)
 
 
-NO_FAULT = CronFault("none", lambda _: None, is_planned=True)
+NO_FAULT = CronFault("none", lambda _: None)
 """Stands for every minute between and after the faults."""
+CLAIM_FAULTS = tuple(
+    CronFault(
+        name, partial(apply, guard=guard, for_s=for_s), (-3, -3), allows_every_run=False, aimed_at=guard
+    )
+    for name, apply, for_s in (
+        ("leader's agent killed in mid-claim for 1 s", kill_agent_in_claim, 1),
+        ("leader's agent killed in mid-claim for 20 s", kill_agent_in_claim, 20),
+        ("leader's agent frozen in mid-claim for 20 s", freeze_agent_in_claim, 20),
+    )
+    for guard in (ONCE, IS_LEADER)
+)
+"""Each is aimed once at either guard. Both minutes count for both, under the same name."""
+FIRST_FAULT = CronFault(
+    "leader's cron hung, no `leader-once` line due",
+    hang_cron,
+    (-5, -2),
+    allows_every_run=False,
+    guards=(IS_LEADER, LOCK),
+)
+"""A waiting call of `leader-once` exposes a hung cron sooner, and so saves the run of `is-leader` too.
+
+This fault comes first, because the crontab must lack that line from the start. The other hung cron comes
+late, because there is at most one hand-over for a hung cron in ten minutes.
+"""
 REORDERED_FAULTS = (
-    CronFault("`step-down --drain` during a 45 s job", drain_long_job, (-10, -5), is_planned=True),
-    CronFault("leader's agent terminated", stop_agent, is_planned=True),
+    CronFault("`step-down --drain` during a 45 s job", drain_long_job, (-10, -5)),
+    CronFault("leader's agent terminated", stop_agent),
     CronFault("`step-down --force`", partial(step_down, force=True)),
     CronFault("leader's agent killed for 1 s", partial(kill_agent, for_s=1)),
     CronFault("leader's agent killed for 20 s", partial(kill_agent, for_s=20)),
     CronFault("leader's agent frozen for 5 s", partial(freeze_agent, for_s=5)),
     CronFault("leader's agent frozen for 20 s", partial(freeze_agent, for_s=20)),
+    *CLAIM_FAULTS,
     CronFault("one server killed for 4 s, data kept", partial(kill_server, for_s=4, keep_data=True)),
     CronFault("one server killed for 1 s, data lost", partial(kill_server, for_s=1, keep_data=False)),
     CronFault("one server frozen for 4 s", freeze_server),
@@ -142,10 +238,11 @@ REORDERED_FAULTS = (
 )
 """Each cluster begins with another of these, since simultaneous restarts would overload the machine."""
 FINAL_FAULTS = (
-    CronFault("`step-down`", step_down, is_planned=True),
+    CronFault("leader's cron hung, all lines due", hang_cron, (-5, -2)),
+    CronFault("`step-down`", step_down),
     CronFault("leader's cron killed up to 30 s before", kill_cron, (-30, 0)),
     CronFault("leader's crontab removed up to 30 s before", remove_crontab, (-30, 0)),
-    CronFault("two of three servers down for 50 s", kill_majority, (-15, -10), keeps_majority=False),
+    CronFault("two of three servers down for 50 s", kill_majority, (-15, -10), allows_every_run=False),
 )
 """In this order, each is repaired before the next one's period begins, so that no minute is spent waiting."""
-FAULTS = (*REORDERED_FAULTS, *FINAL_FAULTS)
+FAULTS = (*REORDERED_FAULTS, FIRST_FAULT, *FINAL_FAULTS)
