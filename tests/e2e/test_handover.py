@@ -1,15 +1,16 @@
-"""`leader is-leader && job` under real cron, when a hand-over or a restart of cron meets the due time."""
+"""`leader is-leader && job` under real cron, when a hand-over, a drain or a restart of cron meets a run."""
 
 from collections.abc import Iterator
 
 import pytest
 
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster, needs_cron_cluster
+from tests.support.job_api import problem_kinds, status_of
+from tests.support.polling import until
 
-pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(180)]
-CRONTAB = "* * * * * root leader is-leader && record job\n"
+pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(300)]
+CRONTAB = "* * * * * root LEADER_JOB=job leader is-leader && record job\n"
 WINDOW_END_S = 10
-EVENT = "scheduled jobs may not have run"
 
 
 @pytest.fixture
@@ -30,14 +31,16 @@ def start(cluster: CronCluster, lead_s: float) -> tuple[CronNode, int]:
 
 
 def test_stop_waits_for_due_cron_line(cluster: CronCluster) -> None:
-    """The old leader runs the line, and no uncertain run is reported."""
+    """The old leader runs the line, and the new one knows of that run."""
     leader, minute = start(cluster, 2.5)
     assert leader.stop() == 0
     assert cluster.time() >= minute * MINUTE_S + WINDOW_END_S
-    cluster.wait_for_leader(other_than=leader)
+    successor = cluster.wait_for_leader(other_than=leader)
     cluster.sleep_until(minute, 20)
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
-    assert EVENT not in cluster.logs()
+    until(lambda: status_of(successor, "job")["recent"][0] == "ended", "the successor shows the run")
+    assert status_of(successor, "job")["last_result"]["node"] == leader.name
+    assert "missed" not in problem_kinds(successor)
 
 
 def test_run_lost_to_a_cron_restart_across_the_minute_is_reported(cluster: CronCluster) -> None:
@@ -47,8 +50,37 @@ def test_run_lost_to_a_cron_restart_across_the_minute_is_reported(cluster: CronC
     leader.stop_cron()
     cluster.sleep_until(minute, 0.2)
     leader.start_cron()
-    cluster.sleep_until(minute, 12)
-    leader.wait_for_log(f"(/etc/cron.d/jobs:1) may not have run: cron on the leader {leader} was not running")
-    assert minute not in [run.minute for run in cluster.runs("job")]
-    assert cluster.logs().count(EVENT) == 1
+    (follower,) = cluster.others(leader)
+    until(lambda: "missed" in status_of(follower, "job")["recent"], "the run is shown as missed")
+    assert "missed" in problem_kinds(follower)
+    cluster.sleep_until(minute + 1, 10)
+    until(lambda: status_of(follower, "job")["recent"][:2] == ["ended", "missed"], "the next run has ended")
+    assert [run.minute for run in cluster.runs("job") if run.minute >= minute] == [minute + 1]
+
+
+@pytest.mark.parametrize("command", ["pause", "step-down"])
+def test_drain_requested_by_a_line_through_timeout_waits_only_for_the_other_line(
+    cluster: CronCluster, command: str
+) -> None:
+    """`timeout` moves the command out of the line's process group, and no variable names the job."""
+    release = cluster.directory / "release"
+    for node in cluster.nodes.values():
+        node.write_crontab(
+            f"* * * * * root LEADER_JOB=slow leader is-leader && until [ -e {release} ]; do sleep 0.2; done\n"
+            f"* * * * * root LEADER_JOB=patch leader is-leader && sleep 5 && "
+            f"timeout 50 leader {command} --drain && record drained\n"
+        )
+    leader = cluster.start(minute_in_s=30)
+    minute = cluster.next_minute()
+    cluster.sleep_until(minute, WINDOW_END_S + 5)
+    until(
+        lambda: "draining, and waits for job slow to end" in leader.query("status").output, "the drain waits"
+    )
+    assert all(status_of(leader, job)["running"] for job in ("slow", "patch"))
     assert leader.leads()
+
+    release.touch()
+    (drained,) = until(lambda: cluster.runs("drained"), "the drain succeeds")
+    assert drained.node == leader.name
+    successor = cluster.wait_for_leader(other_than=leader)
+    until(lambda: status_of(successor, "patch")["recent"][0] == "ended", "the line's run has ended")

@@ -29,8 +29,12 @@ pytestmark = [
 ]
 SERVER = "redis://10.0.0.11"
 CRONTAB = f"* * * * * root leader is-leader && date >> {SHARED}/runs\n"
-HANDOVER_S = 90
-"""A minute without the command, the grace period, and a margin."""
+HANDOVER_S = 90 + 48
+"""A minute without the command, the grace period, and a margin. Then the follower's call may still be
+waiting, which delays the hand-over from 3 s before a minute until its second 45.
+"""
+RECOVERY_S = 150
+"""If the follower's call came first, cron counts as silent until a minute after its next call here."""
 
 
 @pytest.fixture
@@ -62,12 +66,14 @@ def test_leader_keeps_its_term_in_an_upgrade_but_hands_over_after_its_environmen
     leader.do("mv /opt/leader /opt/moved")
     leader.wait_for("leader", lambda: follower.succeeds("leader is-leader"), "web2 leads", HANDOVER_S)
     until((follower.shared / "runs").exists, "the job runs on web2", 70)
-    health = follower.run("leader health")
-    assert (health.code, "the leader command is missing on web1" in health.output) == (1, True), health
+    cause = "the leader command is missing on web1"
+    until(lambda: cause in follower.run("leader health").output, "web2 names the cause", poll_s=1)
+    assert follower.run("leader health").code == 1
     assert "Traceback" not in leader.log("leader")
 
     leader.do("mv /opt/moved /opt/leader")
-    leader.wait_for_log("leader", "cron on this node can start the jobs again")
+    recovery = "cron on this node can start the jobs again"
+    leader.wait_for("leader", lambda: recovery in leader.log("leader"), "web1 recovers", RECOVERY_S)
 
 
 def test_node_is_repaired_as_advised_after_an_os_upgrade_replaces_python(wheels):
