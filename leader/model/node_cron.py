@@ -132,8 +132,8 @@ class NodeCronSnapshot:
         return self.inventory.unloaded_path(line) if self.inventory else ""
 
     def possibly_due_lines(self, election: str, after_ms: int, until_ms: int) -> Iterator[GuardedCrontabLine]:
-        """Yield the election's `once` lines whose minute and hour occur in (`after_ms`, `until_ms`]."""
-        for zone, lines in self.inventory.once_lines.items() if self.inventory else ():
+        """Yield the protected lines that claim, and whose minute and hour are in (`after_ms`, `until_ms`]."""
+        for zone, lines in self.inventory.claiming_lines_by_zone.items() if self.inventory else ():
             minutes, hours = zone.field_masks(after_ms, until_ms)
             for line in lines:
                 if (
