@@ -181,6 +181,17 @@ def test_lost_majority_names_personal_jobs_by_their_lines(cluster):
     assert outage_jobs(state, of_jobs) == ["crontabs/guest:3"]
 
 
+def test_lost_majority_does_not_list_a_slow_job_as_missed_or_failing(cluster):
+    """Its run goes on without the servers."""
+    cluster.add_run(SYSTEM, "running", 1, "once-")
+    for _ in range(12):
+        cluster.add_run(SYSTEM, "done", 1, "once-")
+    cluster.has_majority = False
+    state = replace(cluster.state("a"), now_ms=cluster.now_ms + 5 * DAY_MS)
+    of_jobs = run_at_once(job_problems(state))
+    assert ([problem.kind for problem in of_jobs], outage_jobs(state, of_jobs)) == (["slow"], [])
+
+
 def test_stored_alert_keeps_the_alias(cluster):
     """Another node may send the recovery."""
     cluster.add_run(PERSONAL, "missed", 5)

@@ -15,7 +15,7 @@ from leader.http_server.http import json_line
 from leader.jobs.inventory.routes import inventory_document
 from leader.jobs.inventory.wire import decode_inventory, encode_inventory
 from leader.membership.cron_fields import read_cron_status
-from leader.model.inventory import CrontabInventory, CrontabIssue, GuardedCrontabLine
+from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.schedule import Schedule, TimeZone
 from tests.support.schemas import check
@@ -161,6 +161,22 @@ def test_possibly_due_filter_keeps_every_due_line():
         assert due <= kept
         due_count, kept_count = due_count + len(due), kept_count + len(kept)
     assert kept_count < 2 * due_count
+
+
+def test_possibly_due_filter_omits_personal_lines_and_those_that_only_ask():
+    """Otherwise any user's line could delay a hand-over, or raise the alert about a missed run."""
+    system = GuardedCrontabLine(
+        "system",
+        guard=CronGuardCommand.IS_LEADER,
+        schedule=Schedule("* * * * *", 2**60 - 1, 2**24 - 1),
+        file="/etc/cron.d/app",
+        may_claim=False,
+        is_claiming=True,
+    )
+    personal = replace(system, job="personal", file="/var/spool/cron/crontabs/guest")
+    asking = replace(system, job="asking", is_claiming=False)
+    node = NodeCronSnapshot("a", inventory=CrontabInventory((system, personal, asking)))
+    assert list(node.possibly_due_lines("default", 0, MINUTE_MS)) == [system]
 
 
 @pytest.mark.parametrize(
