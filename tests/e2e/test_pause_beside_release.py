@@ -34,17 +34,25 @@ def start_and_wait_for_job(cluster: CronCluster) -> int:
     return until(lambda: cluster.runs("report"), "cron starts the job", RUN_TIMEOUT_S)[0].minute
 
 
+@pytest.mark.parametrize(
+    ("guard", "awaited"),
+    [
+        pytest.param("LEADER_JOB=report leader is-leader", "job report", id="claims"),
+        pytest.param("leader is-leader --timeout 5s", "cron job sleep (user root, pid ", id="only asks"),
+    ],
+)
 def test_drain_of_released_command_waits_for_the_is_leader_job(
-    release: Release, cluster: CronCluster
+    release: Release, cluster: CronCluster, guard: str, awaited: str
 ) -> None:
     """The agent does the waiting. The command also accepts its longer response."""
+    node, pid_file = cluster.nodes["a"], cluster.directory / "pid"
+    node.write_crontab(f"* * * * * root {guard} && echo $$ >>{pid_file} && record report && exec sleep 600\n")
     start_and_wait_for_job(cluster)
-    node, drain = cluster.nodes["a"], shlex.join([*release.command, "pause", "--drain", "--timeout"])
+    drain = shlex.join([*release.command, "pause", "--drain", "--timeout"])
     ended = node.shell(f"{drain} 1s")
     assert ended.code == 1
-    assert "still waiting for cron job sleep (user root, pid " in ended.stderr
-    pid = ended.stderr.partition(", pid ")[2].partition(")")[0]
-    assert node.shell(f"kill {pid} && {drain} 30s").code == 0
+    assert f"still waiting for {awaited}" in ended.stderr
+    assert node.shell(f"kill $(cat {pid_file}) && {drain} 30s").code == 0
 
 
 def test_pause_waits_for_the_due_line_of_a_released_agent(release: Release, cluster: CronCluster) -> None:
