@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 
-from leader.jobs.crontab.file_access import CalledCommand, user_credentials
+from leader.jobs.crontab.file_access import CalledCommand
 from leader.jobs.crontab.guarded_lines import GUARDS, USER_CHANGERS, program_name
 from leader.jobs.crontab.parser import CHANGES_PATH, CrontabLine, ParsedCrontab
+from leader.jobs.crontab.user_lookup import user_credentials
 
 
 def direct_guards(line: CrontabLine) -> Iterator[tuple[str, str]]:

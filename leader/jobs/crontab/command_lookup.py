@@ -8,9 +8,9 @@ from pathlib import Path
 from string import Template
 
 from leader.base.paths import CRON_CALL_VARIABLE
-from leader.jobs.crontab.file_access import user_credentials
 from leader.jobs.crontab.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, simple_commands
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
+from leader.jobs.crontab.user_lookup import user_credentials
 
 MAX_SCRIPT_BYTES = 65_536
 MAX_VALUE_CHARS = 4_096

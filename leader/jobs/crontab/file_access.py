@@ -2,9 +2,7 @@
 
 import contextlib
 import os
-import pwd
 import stat
-from functools import lru_cache
 from pathlib import Path
 
 from leader.base.immutable import immutable
@@ -50,12 +48,3 @@ class CalledCommand:
     paths: tuple[str, ...]
     """Its full path, or its name in each directory of PATH. The shell takes the first that it can run."""
     user: UserCredentials
-
-
-@lru_cache
-def user_credentials(user: str) -> UserCredentials:
-    """Look up a user's IDs, which may block. An unknown user gets root's, to whom nothing is denied."""
-    with contextlib.suppress(KeyError, ValueError):
-        account = pwd.getpwnam(user)
-        return UserCredentials(account.pw_uid, tuple(os.getgrouplist(user, account.pw_gid)))
-    return UserCredentials()

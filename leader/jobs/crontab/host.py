@@ -16,11 +16,11 @@ from leader.jobs.crontab.command_lookup import is_other_command
 from leader.jobs.crontab.daemon import CronDaemonMonitor, busybox_spool_option
 from leader.jobs.crontab.detection import detect_cron, spool_names
 from leader.jobs.crontab.dialects import CronDialect
-from leader.jobs.crontab.file_access import user_credentials
 from leader.jobs.crontab.late_users import last_absence_ms, loaded_by_ms
 from leader.jobs.crontab.ownership import CRON_SPOOLS
 from leader.jobs.crontab.parser import CronHostEnvironment
 from leader.jobs.crontab.resolve import resolve_call, resolve_line
+from leader.jobs.crontab.user_lookup import user_credentials
 
 
 def local_host() -> CronHostEnvironment:

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from leader.doctor.crontab import critical_problems
-from leader.jobs.crontab.file_access import CalledCommand, UserCredentials, user_credentials
+from leader.jobs.crontab.file_access import CalledCommand, UserCredentials
 from leader.jobs.crontab.scanner import CrontabScanner
+from leader.jobs.crontab.user_lookup import user_credentials
 from leader.jobs.inventory import command_monitor
 from leader.jobs.inventory.command_monitor import MAX_COMMANDS, CommandMonitor
 from leader.jobs.inventory.scan_client import scan
