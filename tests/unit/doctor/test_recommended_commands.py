@@ -10,11 +10,12 @@ import pytest
 import leader
 from leader.alerts.notification_policy import Alert
 from leader.alerts.records import ALERT_SCHEMA
+from leader.base.setting_commands import add_job_user_command
 from leader.doctor.cron_readiness import check_cron_readiness
 from leader.doctor.inventory import check_inventories
 from leader.membership.entry import NodeRegistryEntry
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
-from leader.model.inventory import CronGuardCommand, IncompleteScanReason
+from leader.model.inventory import IncompleteScanReason
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
 from tests.support.doctor import check_file
@@ -23,9 +24,9 @@ from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 HOSTILE = "/etc/cron.d/a; reboot `reboot` $(reboot) 'b' \"c\" {file}"
 
 
-def recommended_words(line: object = None, error: object = None) -> list[str]:
+def recommended_words(error: object) -> list[str]:
     """Return the words of the command that the doctor recommends for a published inventory."""
-    inventory = {"lines": [line] if line else [], "scan_errors": [error] if error else [], "findings": []}
+    inventory = {"lines": [], "scan_errors": [error], "findings": []}
     document = {"inventories": {"d": inventory}, "nodes": [{"name": "a", "inventory": "d"}]}
     (finding,) = check_inventories(document)
     return shlex.split(finding.remedy.partition(": ")[2])
@@ -34,19 +35,12 @@ def recommended_words(line: object = None, error: object = None) -> list[str]:
 def test_published_file_name_is_one_quoted_argument() -> None:
     """Anyone with the Redis password can publish an inventory."""
     error = {"code": IncompleteScanReason.MALFORMED, "file": HOSTILE, "number": 1}
-    assert recommended_words(error=error) == ["leader", "doctor", "--crontab", HOSTILE]
+    assert recommended_words(error) == ["leader", "doctor", "--crontab", HOSTILE]
 
 
 def test_published_user_name_is_one_quoted_argument() -> None:
-    """The argument is a list of that one user."""
-    line = {
-        "guard": CronGuardCommand.IS_LEADER,
-        "may_claim": False,
-        "user": HOSTILE,
-        "file": "f",
-        "number": 1,
-    }
-    *command, users = recommended_words(line=line)
+    """`leader jobs` recommends this for a published line. The argument is a list of that one user."""
+    *command, users = shlex.split(add_job_user_command(HOSTILE))
     assert (command, json.loads(users)) == (["leader", "config", "set", "jobs.users", "--add"], [HOSTILE])
 
 
