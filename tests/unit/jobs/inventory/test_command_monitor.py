@@ -109,7 +109,7 @@ def test_file_with_an_access_control_list_is_not_denied(home):
     assert not watching(home, STRANGER).check()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change a file's owner and become another user")
+@pytest.mark.needs("root")
 @pytest.mark.parametrize("owner", [(0, 0), (0, STRANGER.uid), (STRANGER.uid, 0)])
 @pytest.mark.parametrize("mode", [0o600, 0o660, 0o664, 0o606, 0o066])
 def test_denial_agrees_with_the_kernel(home, owner, mode):
@@ -176,6 +176,7 @@ async def test_agent_gets_a_limited_number_of_commands_outside_the_inventory(tmp
     assert "/dir" not in result.text
 
 
+@pytest.mark.needs("root")
 @pytest.mark.parametrize(
     ("mode", "name", "command", "is_denied"),
     [
@@ -188,7 +189,7 @@ async def test_agent_gets_a_limited_number_of_commands_outside_the_inventory(tmp
     ],
 )
 def test_line_whose_user_cannot_open_the_socket_is_a_finding(home, mode, name, command, is_denied):
-    """Connecting needs write permission."""
+    """Connecting needs write permission. The socket and the crontabs belong to root."""
     socket = home / "leader.sock"
     socket.touch()
     socket.chmod(mode)
