@@ -191,12 +191,12 @@ def test_form_of_line_decides_whether_it_claims(tree, command, expected):
     assert set(decisions(scan(tree))) == {expected}
 
 
-@pytest.mark.parametrize("shell", ["dash", "bash", "busybox"])
+@pytest.mark.parametrize(
+    "shell", [pytest.param(name, marks=pytest.mark.needs(name)) for name in ("dash", "bash", "busybox")]
+)
 def test_call_of_claiming_line_finds_its_text_in_its_parent(tmp_path, shell):
     """The call identifies its line by its parent's arguments, and cron by the leader of its process group."""
-    if not (program := shutil.which(shell)):
-        pytest.skip(f"{shell} is not installed")
-    (tmp_path / "sh").symlink_to(program)
+    (tmp_path / "sh").symlink_to(shutil.which(shell))
     record = "cat /proc/$PPID/cmdline >>$0.parent; cut -d' ' -f5 /proc/$$/stat >$0.group"
     write_program(tmp_path / "leader", f"#!/bin/sh\n{record}\nexit 1\n")
     environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "LEADER": str(tmp_path / "leader")}
