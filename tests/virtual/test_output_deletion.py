@@ -135,7 +135,49 @@ def test_output_of_a_node_whose_clock_is_ahead_is_erased_and_later_output_is_kep
     assert logs(follower, "")[0] == "later\n"
 
 
-def test_output_of_a_removed_and_expired_job_is_erased_with_keep_output_off(cluster):
+def turn_off_output(machine) -> None:
+    """Remove `keep_output` and `log_output` from a machine's configuration."""
+    machine.configure(replace(machine.settings, more=""))
+
+
+def test_turning_keep_output_off_erases_the_nodes_failures_everywhere(cluster):
+    """The output of other nodes stays, even that of the same job. So does later output."""
+    cluster.start(jobs=LOGGING)
+    machine, other = cluster.leader(), cluster.followers()[0]
+    machine.output_of(f"leader step-down --to {other}")
+    earlier_run = run_job(cluster, "earlier\n")
+    job = cluster.job("report2")
+    job.output, job.exit_code = "unrelated\n", 1
+    other.run("leader once report2 -c report2")
+    other.output_of(f"leader step-down --to {machine}")
+    print_secret(cluster)
+    turn_off_output(machine)
+    machine.reload_agent()
+    cluster.wait(seconds=10)
+    assert not places_with_secret(cluster)
+    assert "was deleted" in logs(other, "", 1)[1]
+    assert logs(other, f"--run {earlier_run}")[0] == "earlier\n"
+    assert "unrelated" in machine.output_of("leader job logs report2")
+    machine.output_of(f"leader step-down --to {other}")
+    run_job(cluster, "later\n", 1)
+    cluster.wait(seconds=2)
+    assert logs(machine, "")[0] == "later\n"
+
+
+def test_node_without_keep_output_erases_its_failure_that_only_others_have(cluster):
+    """It has lost its own copy, and gets the record from the Redis servers."""
+    cluster.start(jobs="keep_output = true")
+    machine = cluster.leader()
+    print_secret(cluster)
+    machine.stop_agent()
+    (machine.state / "records-test.log").unlink()
+    turn_off_output(machine)
+    machine.start_agent()
+    cluster.wait(seconds=10)
+    assert not places_with_secret(cluster)
+
+
+def test_output_of_a_removed_and_expired_job_is_erased(cluster):
     """`leader jobs` no longer knows the job."""
     cluster.start("0 0 29 2 * root leader once report -c report\n", ("web1",), jobs=LOGGING)
     machine = cluster.leader()
@@ -144,7 +186,6 @@ def test_output_of_a_removed_and_expired_job_is_erased_with_keep_output_off(clus
     print_secret(cluster)
     machine.remove_crontab()
     machine.step_clock(40 * 86_400)
-    machine.configure(replace(machine.settings, more=""))
     machine.reload_agent()
     cluster.wait(minutes=2)
     assert machine.request("/v1/job-status/report")[0] == 404

@@ -24,13 +24,19 @@ class FailureOutputStore:
     and one with a new field for invalid. Either way it would restore its own copy to the Redis servers.
     """
 
-    def __init__(self, records: SharedRecordStore, history: JobHistoryStore) -> None:
+    def __init__(
+        self, records: SharedRecordStore, history: JobHistoryStore, node: str, *, keeps_output: bool
+    ) -> None:
+        """Without `keeps_output`, the stored output of the runs of `node`, this agent's node, is deleted."""
         self.deletions = records.table(OUTPUT_DELETION_SCHEMA)
         self._outputs = records.table(OUTPUT_SCHEMA)
         self._records = records
         self._history = history
+        self._node = node
         self.deletions.listeners.append(self._on_deletion)
         self._outputs.listeners.append(self._blank_if_deleted)
+        if not keeps_output:
+            records.load_listeners.append(self._delete_own_outputs)
 
     def get(self, key: JobKey) -> FailedRunOutput | None:
         """Return a job's stored output, unless it was deleted."""
@@ -64,6 +70,25 @@ class FailureOutputStore:
         self.deletions.put(pattern, deletion)
         return deletion
 
+    def _delete_own_outputs(self) -> None:
+        """Delete what this node stored while `keep_output` was on, including records that arrive later.
+
+        This runs before the first sync, so a new Redis server never gets that output from this node.
+        """
+        self._outputs.listeners.append(self._delete_if_own)
+        for name in tuple(self._outputs):
+            self._delete_if_own(name)
+
+    def _delete_if_own(self, name: str) -> None:
+        stored = self._outputs.get(name)
+        if stored is None or not stored.data or stored.run.node != self._node:
+            return
+        # The deletion names the run, and its time only exceeds the previous one's. The current time would
+        # also cover the job's runs on other nodes, which may still keep their output.
+        previous = self.deletions.get(name, OutputDeletion(0))
+        run_ids = (stored.run.nonce, *previous.run_ids)[:MAX_DELETED_RUN_IDS]
+        self.deletions.put(name, OutputDeletion(previous.at_ms + 1, run_ids))
+
     def _on_deletion(self, pattern: str) -> None:
         for name in self._names_matching(pattern):
             self._blank_if_deleted(name)
@@ -76,6 +101,8 @@ class FailureOutputStore:
             self._outputs.amend(name, replace(stored, truncated=False, data=b""))
 
     def _names_matching(self, pattern: str) -> list[str]:
+        if pattern in self._outputs:
+            return [pattern]
         return [name for name in self._outputs if pattern in deletion_keys_of(name)]
 
     def _is_covered(self, name: str, run: JobHistoryEntry) -> bool:
