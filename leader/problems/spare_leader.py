@@ -1,9 +1,11 @@
 """The problem of an election whose other candidates have stopped, are paused or are unhealthy.
 
-A group that uses separate Redis servers may be scaled in to one node. But machines that host the servers are
-meant to stay, so there a stopped agent is a fault. A pause with an end is planned work, and no fault.
+A group that uses separate Redis servers may be scaled in to one node, so there only a spare that has died is
+a fault. Machines that host the servers are meant to stay, so there any stopped agent is one. A pause with an
+end is planned work, and no fault.
 """
 
+import math
 from collections.abc import Iterator
 from itertools import compress
 from typing import NamedTuple
@@ -107,8 +109,9 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
     if len(able) != 1:
         return None
     unable = unable_candidates(state, election)
-    if not state.conditions_of(able[0]).hosts_server:
-        unable = unable._replace(stopped=[])
+    hosts_server = state.conditions_of(able[0]).hosts_server
+    if not hosts_server:
+        unable = unable._replace(stopped=_dead_spares(state, unable.stopped))
     has_endless_pause = any(state.conditions_of(node).is_paused_indefinitely for node in unable.paused)
     has_stopped_agent = bool(unable.stopped) and not _is_machine_down(state, unable.stopped)
     if not (has_endless_pause or unable.unhealthy or has_stopped_agent):
@@ -120,8 +123,23 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
         advice=unable.advise(state),
         election=election,
         nodes=unable.names,
-        variant="" if has_stopped_agent else ProblemVariant.RUNNING_SPARES,
+        variant="" if has_stopped_agent and hosts_server else ProblemVariant.RUNNING_SPARES,
     )
+
+
+def _dead_spares(state: ClusterState, missing: list[str]) -> list[str]:
+    """Return the missing candidates that have died since the group last shrank on purpose.
+
+    An agent that is told to stop deregisters. A node that is drained, or a replica that is stopping, is
+    paused before its platform may kill it. So a silent node that is registered and not paused has died.
+
+    Say that b crashes at noon, while a and c keep running. In the evening, the group is scaled in and c
+    stops. Node a is now alone because its operator wants that, so b's crash must not raise an alert.
+    """
+    unpaused = {node.name for node in state.view.nodes if not node.paused}
+    ms_ago = {node: state.last_seen_ms_ago[node] for node in missing if node in state.last_seen_ms_ago}
+    scale_in_ms_ago = min((ms for node, ms in ms_ago.items() if node not in unpaused), default=math.inf)
+    return [node for node, ms in ms_ago.items() if ms < scale_in_ms_ago]
 
 
 def _is_machine_down(state: ClusterState, missing: list[str]) -> bool:
@@ -143,7 +161,7 @@ def find_spare_leader_resolution(state: ClusterState, problem: Problem) -> Alert
     missing = missing_candidates(state, election)
     has_separate_servers = bool(live) and not state.conditions_of(live[0].name).hosts_server
     if problem.variant == ProblemVariant.RUNNING_SPARES and has_separate_servers:
-        missing = list(filter(state.may_return, missing))  # a paused node has since been scaled in
+        missing = list(filter(state.may_return, missing))  # the others were scaled in, or have expired
     is_configured = any(election in node.roles for node in state.view.nodes)
     # The last node that has the election also deregisters for a reboot.
     may_be_rebooting = any(node in state.recently_seen for node in missing)

@@ -1,4 +1,4 @@
-"""Stopped agents are named, and raise an alert if the last candidate hosts a Redis server."""
+"""Stopped agents are named. They raise an alert if they died, or if the last candidate hosts a server."""
 
 from dataclasses import replace
 
@@ -6,6 +6,7 @@ import pytest
 
 from tests.virtual.agent_views import TWO_NODES
 from tests.virtual.alerting import expect_after, health, problem_kinds
+from tests.virtual.harness.replicas import begin_stop, start_replica
 from tests.virtual.test_safeguards import safeguard
 
 NO_SPARE = "no node can take over default from"
@@ -25,6 +26,14 @@ def stop_followers(cluster):
         machine.stop_agent()
     cluster.wait(seconds=5)
     return leader, followers
+
+
+def start_with_separate_servers(cluster):
+    """Start two machines that host no Redis server."""
+    cluster.start(names=())
+    for name in TWO_NODES:
+        cluster.add_machine(name)
+    cluster.wait(seconds=30)
 
 
 def test_stopped_agents_are_named_at_once_and_alert_after_ten_minutes(cluster):
@@ -125,14 +134,42 @@ def test_retired_node_is_not_missed(cluster, retire):
 @pytest.mark.slow
 def test_group_with_separate_servers_names_the_stopped_node_without_an_alert(cluster):
     """It has probably been scaled in."""
-    cluster.start(names=())
-    for name in TWO_NODES:
-        cluster.add_machine(name)
-    cluster.wait(seconds=30)
+    start_with_separate_servers(cluster)
     leader, (follower,) = stop_followers(cluster)
     expect_after(cluster, 10)
     assert f"the agent has stopped on {follower}" in spare_leader_reason(leader)
     assert problem_kinds(leader) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_death_of_the_last_spare_alerts_with_separate_servers(cluster, role):
+    """The alert outlasts a restart of the survivor, and ends when the dead machine returns."""
+    start_with_separate_servers(cluster)
+    machines = [cluster.leader(), *cluster.followers()]
+    dead, survivor = machines if role == "leader" else reversed(machines)
+    dead.power_off()
+    expect_after(cluster, 10, f"{NO_SPARE} {survivor}: the agent has stopped on {dead};")
+    survivor.restart_agent()
+    expect_after(cluster, 1)
+    assert problem_kinds(survivor) == ["no-spare"]
+    dead.boot()
+    expect_after(cluster, 1, "resolved: another node can take over")
+
+
+@pytest.mark.slow
+def test_replica_that_is_killed_while_it_stops_sends_no_alert(cluster):
+    """A deploy of a single replica overlaps, and the platform's stop timeout ends the old one."""
+    cluster.start(names=())
+    old = start_replica(cluster, "old", "")
+    cluster.wait(seconds=30)
+    new = start_replica(cluster, "new", "")
+    cluster.wait(seconds=30)
+    begin_stop(old)
+    cluster.wait(seconds=10)
+    old.power_off()
+    expect_after(cluster, 10)
+    assert problem_kinds(new) == []
 
 
 @pytest.mark.slow

@@ -171,3 +171,38 @@ def test_stopping_replica_is_not_advised_to_resume() -> None:
     ((reason,),) = (each.reasons for each in report_of(state).safeguards if each.name == "spare-leader")
     assert (reason.message, reason.remedy) == ("b is stopping", REPLICA_REMEDY)
     assert unable_candidates(state, "default").advise(state) == REPLICA_REMEDY
+
+
+def with_separate_servers(registered: str, **hours_ago: int) -> ClusterState:
+    """Return the state in which only node a runs. Of the others, the `registered` ones have died."""
+    ms_ago = {name: hours * HOUR_MS for name, hours in hours_ago.items()}
+    state = without_agents(f"a{registered}")
+    inventories = {name: state.inventories[name] for name in f"a{registered}"}
+    return replace(state, alive={"a"}, conditions={}, last_seen_ms_ago=ms_ago, inventories=inventories)
+
+
+@pytest.mark.parametrize(
+    ("state", "names"),
+    [
+        pytest.param(with_separate_servers("bc", b=2, c=1), "b, c", id="both died"),
+        pytest.param(with_separate_servers("b", b=1, c=2), "b", id="death after a scale-in"),
+        pytest.param(with_separate_servers("b", b=1), "b", id="death a day after a scale-in"),
+        pytest.param(with_separate_servers("b", b=2, c=1), "", id="scale-in after a death"),
+        pytest.param(with_separate_servers("", b=1, c=1), "", id="scale-in"),
+        pytest.param(
+            with_node(with_separate_servers("bc", b=2, c=1), "c", paused=True), "", id="killed after a drain"
+        ),
+    ],
+)
+def test_group_with_separate_servers_reports_only_the_death_of_its_last_spare(state, names) -> None:
+    """A node that has deregistered, or was paused, was meant to go."""
+    causes = [problem.cause for problem in find_problems(state) if problem.kind == "no-spare"]
+    assert causes == ([f"the agent has stopped on {names}"] if names else [])
+
+
+def test_alert_about_a_dead_spare_ends_when_the_registry_forgets_it() -> None:
+    """The problem is no longer listed then, so its alert must not stay open."""
+    state = with_separate_servers("b", b=1)
+    (problem,) = (each for each in find_problems(state) if each.kind == "no-spare")
+    assert find_resolution(state, problem) is None
+    assert find_resolution(with_separate_servers(""), problem) == "removed"
