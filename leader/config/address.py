@@ -1,7 +1,8 @@
 """Parsing and comparison of Redis server URLs.
 
 The forms are `redis://[user[:password]@]host[:port][/db]`, the same with `rediss://`, and
-`unix://[user[:password]@]/path[?db=n]`. A `rediss://` URL may end in `?ssl_cert_reqs=none`.
+`unix://[user[:password]@]/path[?db=n]`. A `rediss://` URL may end in `?ssl_cert_reqs=none`, or in the
+default `?ssl_cert_reqs=required`. `valkey://` and `valkeys://` are read as `redis://` and `rediss://`.
 
 Names are not resolved here: two names for one server are detected later by its process identity (rule R7).
 """
@@ -16,21 +17,26 @@ from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 from leader.base.immutable import immutable
 
 SCHEMES = ("redis", "rediss", "unix")
+SCHEME_ALIASES = {"valkey": "redis", "valkeys": "rediss"}
 DEFAULT_PORT = 6379
 MAX_DB = 2**31 - 1
 UNVERIFIED_TLS_OPTION = "ssl_cert_reqs=none"
 """Accepts any certificate from that server. The spelling is redis-py's."""
+VERIFIED_TLS_OPTION = "ssl_cert_reqs=required"
 
 _ESCAPES = "within a password write %40 for @, %2F for /"
 _PLACEHOLDER = r"\$\w+|\$\{\w+\}|\{\{ ?[\w.]+ ?\}\}|<[\w -]+>|%\w+%"
 """An unexpanded template placeholder in place of a host."""
 _LOGIN_IN_PATH = re.compile(r".*@(?=/)|[^:]*:.*@[^/]*|.*(?i:password=)[^/]*", re.DOTALL)
 """The start of a socket's path, if it looks like a login. `/run/redis@a/redis.sock` does not."""
-_MULTIPLE_URLS = re.compile(rf",\s*({'|'.join(SCHEMES)})://", re.IGNORECASE)
+_MULTIPLE_URLS = re.compile(rf",\s*({'|'.join([*SCHEMES, *SCHEME_ALIASES])})://", re.IGNORECASE)
 _NAME = re.compile(r"([\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 _NUMBERS = re.compile(r"[\d.]+|0x[\da-f.x]*", re.ASCII | re.IGNORECASE)
 """A host that the resolver treats as an IPv4 address, valid or not."""
 _BARE_IPV6 = re.compile(r"[\da-f]*:[\da-f]*:[\da-f:.]*", re.ASCII | re.IGNORECASE)
+
+_ESCAPED_ZONE = re.compile(r"%25(?=\d*\D)")
+"""The escaped % before an IPv6 zone, as in `[fe80::1%25eth0]` (RFC 6874). `%251` is interface number 251."""
 
 _LOOPBACK = "127.0.0.1"
 _LOCAL_NAMES = frozenset({"localhost", "ip6-localhost", "ip6-loopback"})
@@ -88,6 +94,8 @@ def parse_address(url: str) -> RedisAddress:
         raise ValueError("must have an IPv6 address in brackets, as redis://[fd00::1]:6379")
     host = parts.hostname or ""
     _check_host(host)
+    if ":" in host:
+        host = _ESCAPED_ZONE.sub("%", host, count=1)
     return RedisAddress(
         parts.scheme,
         host,
@@ -138,7 +146,8 @@ def is_loopback(canonical: str) -> bool:
 
 def _split(url: str) -> SplitResult:
     scheme, separator, _ = url.partition("://")
-    if not separator or scheme.lower() not in SCHEMES:
+    scheme = SCHEME_ALIASES.get(scheme.lower(), scheme.lower())
+    if not separator or scheme not in SCHEMES:
         raise ValueError(f"must begin with one of {', '.join(f'{known}://' for known in SCHEMES)}")
     try:
         parts = urlsplit(url)
@@ -146,20 +155,21 @@ def _split(url: str) -> SplitResult:
         raise ValueError("must be a URL such as redis://10.0.0.11:6379 or redis://[fd00::1]:6379") from None
     if parts.fragment or "#" in url:
         raise ValueError("must have no fragment (within a password write %23 for #)")
-    return parts
+    return parts._replace(scheme=scheme)
 
 
 def _take_tls_option(parts: SplitResult) -> tuple[SplitResult, bool]:
     """Return the URL without `ssl_cert_reqs`, and whether the server's certificate must be verified."""
     options = parts.query.split("&")
     given = {option for option in options if option.startswith("ssl_cert_reqs")}
-    if given - {UNVERIFIED_TLS_OPTION}:
+    if len(given) > 1 or given - {UNVERIFIED_TLS_OPTION, VERIFIED_TLS_OPTION}:
         raise ValueError(
-            f"must have either {UNVERIFIED_TLS_OPTION}, or no ssl_cert_reqs to verify the server"
+            f"must have either {UNVERIFIED_TLS_OPTION}, or {VERIFIED_TLS_OPTION}, which is the default"
         )
     if given and parts.scheme != "rediss":
         raise ValueError("must begin with rediss:// if it has ssl_cert_reqs, which is an option for TLS")
-    return parts._replace(query="&".join(option for option in options if option not in given)), not given
+    query = "&".join(option for option in options if option not in given)
+    return parts._replace(query=query), UNVERIFIED_TLS_OPTION not in given
 
 
 def _check_socket_path(parts: SplitResult) -> None:

@@ -83,6 +83,7 @@ QUORUM = (
         "a list of URLs, or a table of names and URLs",
         "",
         "The servers: redis://[USER[:PASSWORD]@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=N]. "
+        "valkey:// and valkeys:// mean the same as redis:// and rediss://. "
         "A TLS URL that ends in ?ssl_cert_reqs=none accepts any certificate. "
         "Three tolerate one failure, five two. Every node must list the same servers, by addresses "
         "that mean the same server everywhere.",

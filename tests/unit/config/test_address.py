@@ -43,6 +43,32 @@ def test_unusual_but_resolvable_host_names_are_accepted(host: str) -> None:
     assert parse_address(f"redis://{host}:6379").host == host
 
 
+@pytest.mark.parametrize(
+    ("url", "equivalent"),
+    [
+        ("valkey://app:word@a:7000/2", "redis://app:word@a:7000/2"),
+        ("VALKEYS://a?ssl_cert_reqs=none", "rediss://a?ssl_cert_reqs=none"),
+        ("rediss://a?ssl_cert_reqs=required&db=2", "rediss://a/2"),
+        ("redis://[fe80::1%25eth0]:7000", "redis://[fe80::1%eth0]:7000"),
+    ],
+)
+def test_spellings_of_other_clients_give_the_same_address(url: str, equivalent: str) -> None:
+    """So the nodes of one cluster may differ in them."""
+    assert parse_address(url) == parse_address(equivalent)
+
+
+@pytest.mark.parametrize("zone", ["eth0", "ab0", "2", "25", "251"])
+def test_unescaped_ipv6_zone_is_kept(zone: str) -> None:
+    """Neither %ab nor the start of an interface's number is taken for an escape."""
+    assert parse_address(f"redis://[fe80::1%{zone}]").host == f"fe80::1%{zone}"
+
+
+def test_second_valkey_url_is_not_taken_for_a_password() -> None:
+    """The text up to the last @ would otherwise be the login of one server."""
+    with pytest.raises(ValueError, match="must be one URL"):
+        parse_address("valkey://:word@a,valkey://:word@b")
+
+
 def test_url_user_and_password_are_percent_decoded() -> None:
     """Reserved characters are percent-encoded in a URL."""
     address = parse_address("redis://us%65r:p%40ss%2F@h:1")

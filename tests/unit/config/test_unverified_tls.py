@@ -32,11 +32,13 @@ def test_option_does_not_change_the_fingerprint():
 @pytest.mark.parametrize(
     ("url", "message"),
     [
-        ("rediss://a?ssl_cert_reqs=CERT_NONE", "either ssl_cert_reqs=none, or no ssl_cert_reqs"),
+        ("rediss://a?ssl_cert_reqs=CERT_NONE", "either ssl_cert_reqs=none, or ssl_cert_reqs=required"),
         ("rediss://a?ssl_cert_reqs=none&ssl_cert_reqs=required", "either ssl_cert_reqs=none"),
         ("rediss://a?ssl_cert_reqs", "either ssl_cert_reqs=none"),
         ("rediss://a?ssl_cert_reqs=none&password=x", "no options but"),
         ("redis://a?ssl_cert_reqs=none", "must begin with rediss://"),
+        ("redis://a?ssl_cert_reqs=required", "must begin with rediss://"),
+        ("valkey://a?ssl_cert_reqs=none", "must begin with rediss://"),
         ("unix:///a?ssl_cert_reqs=none", "must begin with rediss://"),
     ],
 )
