@@ -15,9 +15,24 @@ _HOST_AND_PORT = re.compile(r"[\w.-]*:\d{0,5}")
 _PART_OF_URL = re.compile(r"[@:?=]|(?<![\w./-])[\w-]++(\.[\w-]++)++/")
 """A separator of a URL, or a host name with a path, such as `hooks.example.org/TOKEN`."""
 _URL_WITH_PASSWORD = re.compile(r":.*@|password=")
-_LOGIN = re.compile(r"(?<=://)\S+(?=@)|(?<=[?&]password=)[^\s'\"]+")
+_HOST = r"(?:[^\s/?#@:]++|\[[^\s@\]]++\])(?::\d++)?"
+_LOGIN = re.compile(
+    rf"""
+    ://
+    (?! (?:(?<=http://)|(?<=https://)) {_HOST} [/?\#] )  # https://host/users/me@example.org has no login,
+    (?! {_HOST} (?:/[^\s@?]*+)? \?\w+= )                 # and nor has ntfy://host/topic?email=me@example.org
+    [^\s@]*+ @ (?: (?:(?!\?\w+=)[^\s@])*+ @ )*           # up to the last @ before the query
+    """,
+    re.VERBOSE,
+)
+"""A URL's login. Its password may contain an unescaped @ or /, as in `redis://p@ss/word@host`."""
+_PASSWORD_OPTION = re.compile(r"(?<=[?&]password=)[^\s'\"]+")
 _URL_IN_SENTENCE = re.compile(r"(?<!\S)\S*(://|:\S*@|password=)(.*@)?\S*")
 """A word with a scheme or a password. It extends to the last @, because a password may contain spaces."""
+_URL_WITHOUT_SCHEME = re.compile(r"(?<![\w./-])([\w.-]+\.[a-z]{2,}|\d+(\.\d+){3}|[\w.-]+:\d+)/\S+")
+"""A host with a path, such as `hooks.example.org/TOKEN` or `alerts:8080/TOKEN`."""
+_HTTP_TERM = re.compile(r"\b(?:(?i:ur[il])|HTTPS?|GET|POST|PUT)\b")
+_ABSOLUTE_PATH = re.compile(r"(?<![\w./-])/\S+")
 
 
 def may_hold_url(value: str) -> bool:
@@ -42,12 +57,20 @@ def redact_command(command: str) -> str:
 
 def redact_logins(command: str) -> str:
     """Return a command with asterisks in place of the logins and `password=` options of its URLs."""
-    return _LOGIN.sub("***", command)
+    return _LOGIN.sub("://***@", _PASSWORD_OPTION.sub("***", command))
 
 
 def redact_urls(sentence: str) -> str:
-    """Replace the URLs in another program's message, and keep its other words."""
-    return _URL_IN_SENTENCE.sub(HIDDEN, sentence)
+    """Replace the URLs in another program's message, and keep its other words.
+
+    HTTP libraries and servers also quote a URL's path alone, as in `Max retries exceeded with url: /TOKEN` or
+    `Cannot POST /TOKEN`. That looks like a file's path, which the reader needs in `/srv/notify: not found`.
+    So paths are replaced only after a term such as "url" or "POST".
+    """
+    sentence = _URL_WITHOUT_SCHEME.sub(HIDDEN, _URL_IN_SENTENCE.sub(HIDDEN, sentence))
+    if term := _HTTP_TERM.search(sentence):
+        return sentence[: term.start()] + _ABSOLUTE_PATH.sub(HIDDEN, sentence[term.start() :])
+    return sentence
 
 
 def redact_arguments(message: str, arguments: Iterable[str]) -> str:

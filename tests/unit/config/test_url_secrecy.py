@@ -197,6 +197,16 @@ def test_no_command_reveals_its_password() -> None:
         ("redis-cli -u redis://:p@ss@db ping", "redis-cli -u redis://***@db ping"),
         ("notify 'https://db/?user=a&password=b' now", "notify 'https://db/?user=a&password=***' now"),
         ("curl https://example.org/topic | mail ops@example.org",) * 2,
+        ("curl https://h/a?e=me@x.org",) * 2,
+        ("curl http://[fd00::1]:8025/to/me@x.org",) * 2,
+        ("apprise ntfy://$HOST/topic?email=me@x.org",) * 2,
+        ("apprise mailto://me:p@ss@h?to=you@x.org", "apprise mailto://***@h?to=you@x.org"),
+        ("curl https://me:pass/word@h/a", "curl https://***@h/a"),
+        ("curl https://h/a?next=https://me:pass@b", "curl https://h/a?next=https://***@b"),
+        ("redis-cli -u redis://p/ss@db", "redis-cli -u redis://***@db"),
+        ("redis-cli -u redis://me:12/p@s/s@db", "redis-cli -u redis://***@db"),
+        ("redis-cli -u redis://:p?s=s@db", "redis-cli -u redis://***@db"),
+        ("redis-cli -u redis://db?password=p@ss", "redis-cli -u redis://db?password=***"),
     ],
 )
 def test_config_show_hides_only_the_logins_in_a_command(command: str, shown: str) -> None:
@@ -231,6 +241,16 @@ def test_command_with_a_url_is_shown_as_its_program(command: str, shown: str) ->
         ("wget: https://hooks.example.org/TOKEN: Bad port", "wget: … Bad port"),
         ("cannot reach postgres://app:pass word@db now", "cannot reach … now"),
         ("sh: 1: app:password@db: not found", "sh: 1: … not found"),
+        (
+            "Max retries exceeded with url: /T01/TOKEN (Caused by",
+            "Max retries exceeded with url: … (Caused by",
+        ),
+        ("ValueError: unknown url type: '/TOKEN'", "ValueError: unknown url type: '…"),
+        ("/srv/notify: Cannot POST /hooks?key=TOKEN", "/srv/notify: Cannot POST …"),
+        ("cannot open hooks.example.org/TOKEN now", "cannot open … now"),
+        ("no reply from alerts:8080/TOKEN or 10.0.0.9/TOKEN", "no reply from … or …"),
+        ("sh: 1: /usr/bin/curl: not found",) * 2,
+        ("curl: cannot read /etc/leader.d/token, try 1.5/3",) * 2,
     ],
 )
 def test_output_of_a_program_keeps_all_but_its_urls(line: str, shown: str) -> None:
