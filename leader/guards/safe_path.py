@@ -11,7 +11,9 @@ import stat
 MAX_LINKS = 40
 """The kernel's limit for one path. Source: path_resolution(7)."""
 
-NO_FOLLOW = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+O_PATH = getattr(os, "O_PATH", 0o10000000)
+"""A Python that was built with old headers lacks the name. The number is from Linux's asm-generic/fcntl.h."""
+NO_FOLLOW = O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class UntrustedLinkError(Exception):

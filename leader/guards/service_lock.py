@@ -21,6 +21,8 @@ from leader.base.digests import blake2b_digest
 from leader.base.durations import SECOND_NS
 from leader.errors import Refused
 
+F_OFD_GETLK, F_OFD_SETLK = 36, 37
+"""From Linux's asm-generic/fcntl.h. A Python that was built with old headers lacks these names."""
 FLOCK_LAYOUT = "hhqqi0q"
 """`struct flock`: type, whence, start, length, pid and padding."""
 UPGRADE_TIMEOUT_NS = 10 * SECOND_NS
@@ -86,8 +88,8 @@ class ServiceLock:
             return None
         self._descriptors.append(descriptor)
         os.set_inheritable(descriptor, True)
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, self._encode(fcntl.F_RDLCK))
-        conflict = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, self._encode(fcntl.F_WRLCK))
+        fcntl.fcntl(descriptor, F_OFD_SETLK, self._encode(fcntl.F_RDLCK))
+        conflict = fcntl.fcntl(descriptor, F_OFD_GETLK, self._encode(fcntl.F_WRLCK))
         return bool(struct.unpack(FLOCK_LAYOUT, conflict)[0] == fcntl.F_UNLCK)
 
     def _encode(self, lock_type: int) -> bytes:

@@ -86,6 +86,15 @@ def test_scheduled_and_manual_runs_get_the_schedulers_conditions_without_its_sec
     assert scheduled["FILES"] == "500"
 
 
+def test_line_runs_on_a_python_without_prlimit(group):
+    """A build with old system headers lacks it."""
+    program = "import resource; del resource.prlimit; from leader.__main__ import main; main()"
+    entrypoint = f"exec python -c '{program}' cron crontab"
+    replica = group.start("* * * * * LEADER_JOB=plain true\n", 1, entrypoint=entrypoint)
+    group.set_time(1)
+    until(lambda: "plain | leader: done" in replica.output, "the run has ended")
+
+
 def test_minute_that_is_noticed_late_is_skipped_and_logged(group):
     """The next one runs."""
     replica = group.start("* * * * * echo $LEADER_TICK >> ran\n", 1)

@@ -122,7 +122,7 @@ class Scheduler:
                 f"{command[0]} cannot be started: {error}", "error", run_fields(job, due_ms)
             )
             return
-        with suppress(OSError):
+        with suppress(OSError, AttributeError):  # a Python that was built with old headers lacks prlimit
             resource.prlimit(call.process.pid, resource.RLIMIT_NOFILE, ORIGINAL_LIMIT)
 
     def _restore_scheduler_file(self) -> None:

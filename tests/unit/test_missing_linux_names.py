@@ -1,0 +1,37 @@
+"""A Python that was built with old system headers, such as conda-forge's 3.11.0, lacks some Linux names."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.support.node import PROJECT
+
+REMOVE_NAMES = """
+import fcntl, os
+vars(os).pop("O_PATH", None)
+vars(fcntl).pop("F_OFD_GETLK", None)
+vars(fcntl).pop("F_OFD_SETLK", None)
+"""
+
+
+def run_without_names(program: str) -> None:
+    """Run a program in a Python that lacks the names, and check that it succeeds."""
+    subprocess.run([sys.executable, "-c", REMOVE_NAMES + program], cwd=PROJECT, check=True)
+
+
+def test_safe_path_follows_an_own_symlink_without_o_path(tmp_path: Path) -> None:
+    """Only a descriptor with that flag can refer to the link itself."""
+    (tmp_path / "link").symlink_to("target")
+    run_without_names(f"""
+from leader.guards.safe_path import SafePathResolver
+assert SafePathResolver().open_parent("{tmp_path}/link")[1] == "target"
+""")
+
+
+def test_service_lock_admits_one_copy_without_the_fcntl_names(tmp_path: Path) -> None:
+    """The locks of two descriptors conflict even within one process."""
+    run_without_names(f"""
+from leader.guards.service_lock import ServiceLock
+locks = [ServiceLock("{tmp_path}/socket", "default", "worker") for _ in range(2)]
+assert [lock.try_acquire() for lock in locks] == [True, False]
+""")
