@@ -37,6 +37,7 @@ class AlertRoutes:
     def register(self, routes: FeatureRoutes) -> None:
         """Register the routes."""
         routes.get("/v1/problems", self._problems)
+        routes.get("/v1/drift", lambda _request: json_response(200, self._service().drift()))
         routes.post("/v1/test-alert", self._test_alert, reason="sends a message")
 
     def _problems(self, request: HttpRequest) -> HttpResponse:

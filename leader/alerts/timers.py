@@ -1,34 +1,50 @@
 """How long each problem has lasted, and whether that is long enough for an alert.
 
-The timers are in memory and count the machine's uptime, so a wrong clock changes no delay.
+The timers count the machine's uptime, so a wrong clock changes no delay. `timer_file.py` passes them on to
+the next agent.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
-from leader.alerts.readiness import has_lasted, is_booting
+from leader.alerts.readiness import has_lasted, is_booting, since
 from leader.alerts.tables import AlertLookup
 from leader.problems.model import Problem
 
 LATE_START_MINUTES = 5
 """How long the alert about a miss waits for the late start, if that may still come."""
+MAX_HIDDEN_MINUTES = 1
+"""How long a timer outlasts a reload or rescan that hides its problem. After that, it may be a new one."""
 
 ProblemKey = tuple[str, ...]
+
+
+class ProblemTimer(NamedTuple):
+    """The uptimes at which a problem was first and last detected."""
+
+    since_ms: int
+    seen_ms: int
 
 
 class ProblemTimers:
     """One node's timers. Each maps a problem's key to the uptime at which its condition began.
 
-    A timer ends at the first check that does not find its condition.
+    A timer ends at the first check that does not find its condition, unless that is only hidden. Say that the
+    crontabs of a and b differ, and a tool reloads b's agent every five minutes. Until its first scan, no node
+    can compare them. If that ended the timer, the delay of ten minutes would never pass.
 
-    They are separate because all failures of a job share one key. Say that a job has been failing since
-    01:00, and its run of 02:00 is missed. `detected` still says 01:00, and the alert is open. But the miss
-    must wait until 02:05 for a late start, and an interrupted run must wait a minute for its node.
+    The timers are separate because all failures of a job share one key. Say that a job has been failing
+    since 01:00, and its run of 02:00 is missed. `detected` still says 01:00, and the alert is open. But the
+    miss must wait until 02:05 for a late start, and an interrupted run must wait a minute for its node.
     """
 
     def __init__(self, find_alert: AlertLookup) -> None:
         self._find_alert = find_alert
         self.detected: dict[ProblemKey, int] = {}
         """The current problems."""
+        self._hidden: dict[ProblemKey, ProblemTimer] = {}
+        """The problems that cannot be seen now, but may still exist."""
+        self._checked_ms = 0
         self.awaiting_late_start: dict[ProblemKey, int] = {}
         """The lost runs that may still start late."""
         self.interrupted: dict[ProblemKey, int] = {}
@@ -38,11 +54,36 @@ class ProblemTimers:
         self._previous_interrupted = self.interrupted
         self._previous_second_starts = self._second_starts
 
+    def export(self) -> dict[ProblemKey, ProblemTimer]:
+        """Return the timers of the current and the hidden problems."""
+        return self._hidden | {key: self._timer_of(key) for key in self.detected}
+
+    def restore(self, timers: Mapping[ProblemKey, ProblemTimer]) -> None:
+        """Adopt the timers of the previous agent. Their problems are hidden until this one detects them."""
+        self._hidden = dict(timers)
+
+    def note_hidden(self, key: ProblemKey) -> None:
+        """Keep the timer of a problem that the last check detected, and that the next one cannot see."""
+        self._hidden[key] = self._timer_of(key)
+
+    def _timer_of(self, key: ProblemKey) -> ProblemTimer:
+        return ProblemTimer(self.detected[key], self._checked_ms)
+
+    def _detected_since(self, key: ProblemKey, uptime_ms: int) -> int | None:
+        hidden = self._hidden.get(key)
+        return hidden.since_ms if hidden and _is_recent(hidden, uptime_ms) else self.detected.get(key)
+
     def begin_check(
         self, detected: Iterable[ProblemKey], awaiting_late_start: Iterable[ProblemKey], uptime_ms: int
     ) -> None:
         """Start or continue the timers of these problems. An interruption must be noted again to go on."""
-        self.detected = {key: self.detected.get(key, uptime_ms) for key in detected}
+        self.detected = {key: since(self._detected_since(key, uptime_ms), uptime_ms) for key in detected}
+        self._hidden = {
+            key: timer
+            for key, timer in self._hidden.items()
+            if key not in self.detected and _is_recent(timer, uptime_ms)
+        }
+        self._checked_ms = uptime_ms
         self.awaiting_late_start = {
             key: self.awaiting_late_start.get(key, uptime_ms) for key in awaiting_late_start
         }
@@ -74,4 +115,8 @@ class ProblemTimers:
             return True
         if problem.properties.is_outage and is_booting(uptime_ms):
             return False
-        return has_lasted(minutes, self.detected.get(key), uptime_ms)
+        return has_lasted(minutes, self._detected_since(key, uptime_ms), uptime_ms)
+
+
+def _is_recent(timer: ProblemTimer, uptime_ms: int) -> bool:
+    return not has_lasted(MAX_HIDDEN_MINUTES, timer.seen_ms, uptime_ms)

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from leader.base.capacity import MAX_LINES
+from leader.base.sanitize import printable
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.model.inventory import (
     LOCAL_SCAN_ERRORS,
@@ -15,6 +16,7 @@ from leader.model.inventory import (
     IncompleteScanReason,
 )
 from leader.model.job_status import CommandDifference
+from leader.problems.model import Problem
 from leader.problems.node_problems import describe_scan_error
 
 SCAN_REMEDIES: Mapping[str, str] = {
@@ -50,6 +52,23 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
         unloaded = (finding["file"] for finding in inventory["findings"] if finding["code"] == NOT_RELOADED)
         findings += [_not_reloaded(nodes, path) for path in unloaded]
     return [*findings, *_check_time_zones(document)]
+
+
+def check_drift(problems: Iterable[Problem]) -> list[DoctorFinding]:
+    """Return a warning for each difference between the nodes.
+
+    `leader health` allows a deploy some minutes. But the doctor is asked whether that deploy is complete.
+    """
+    return [
+        DoctorFinding(
+            FindingSeverity.WARNING,
+            "safeguard-weakened",
+            printable(problem.message),
+            "only the leader's version counts, so a failover would change the jobs",
+            f"finish the deploy on every node; to see the difference, run: {printable(problem.command)}",
+        )
+        for problem in problems
+    ]
 
 
 def check_command_differences(differences: Iterable[CommandDifference]) -> list[DoctorFinding]:
