@@ -17,6 +17,7 @@ from leader.base.durations import DAY_MS, HOUR_MS, SECOND_MS, format_duration
 from leader.base.files import read_limited
 from leader.base.paths import may_exist
 from leader.config import rules
+from leader.config.entry_size import check_entry_size
 from leader.config.keys import VARIABLES
 from leader.config.model import (
     ApiConfig,
@@ -92,7 +93,7 @@ def _mode(value: object) -> WatchdogMode:
 
 DEFAULT_PATH = "/etc/leader/leader.toml"
 MAX_FILE_BYTES = 1_000_000
-"""File size limit, enough for a few thousand fully configured elections."""
+"""File size limit, enough for a thousand fully configured elections."""
 MAX_PRIORITY = 10_000
 PREEMPT_DELAY_LEASES = 3
 """The default `preempt_delay`, in leases: longer than a restart or a brief network outage."""
@@ -187,6 +188,7 @@ def from_document(
         elections = {name: replace(election, priority=0) for name, election in elections.items()}
         diagnostics.origins.update({f"elections.{name}.priority": "node.observer" for name in elections})
     fitness = _fitness(table.table("fitness"))
+    check_entry_size(elections.values(), quorum, fitness, diagnostics)
     watchdog = read_watchdog(table.table("watchdog"), diagnostics, quorum.held_lease_ms)
     api = _api(table.table("api"))
     jobs = _jobs(table.table("jobs"), diagnostics)

@@ -1,7 +1,7 @@
 """The entry that this node publishes in the registry."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from leader import __version__
@@ -17,6 +17,7 @@ from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.election.rules.quorum import lower_median
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.membership.entry import NodeRegistryEntry, PublishedLeadershipEndCause, encode, published_features
+from leader.membership.reader import MAX_REGISTRATION_CHARS
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
@@ -47,6 +48,20 @@ def vitals_interval_ns(nodes: int) -> int:
     then publishes at most one update per second on average.
     """
     return max(MIN_VITALS_INTERVAL_S, nodes) * SECOND_NS
+
+
+def encode_within_limit(entry: NodeRegistryEntry) -> str:
+    """Encode an entry, and shorten its explanations if the other nodes would ignore it for its size.
+
+    The configuration's limit leaves them no room: a node with 150 long election names needs 23,000 characters
+    for those, and would add 12,000 on losing all its leaderships at once.
+    """
+    while len(text := encode(entry)) > MAX_REGISTRATION_CHARS and (entry.ended or entry.reason):
+        if entry.ended:
+            entry = replace(entry, ended=entry.ended[1:])
+        else:
+            entry = replace(entry, reason=entry.reason[: len(entry.reason) // 2])
+    return text
 
 
 class PublishedFeatureState(Protocol):
@@ -101,7 +116,7 @@ class NodeRegistryEntryBuilder:
         if not self._text or now - self._built_at > ENTRY_CACHE_NS:
             entry, self._built_at = self._build(now), now
             if entry != self._last_entry:
-                self._last_entry, self._text = entry, encode(entry)
+                self._last_entry, self._text = entry, encode_within_limit(entry)
         return self._text
 
     def _build(self, now: Instant) -> NodeRegistryEntry:
