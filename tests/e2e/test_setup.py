@@ -3,6 +3,7 @@
 The machines have no systemd, so services are started by hand. See also tests/packaging/test_setup.py.
 """
 
+import json
 import re
 import sys
 import tomllib
@@ -231,6 +232,19 @@ def test_joining_node_drops_only_a_listen_address_of_another_machine(nodes: list
         assert (code, "leader config set api.listen" in said) == (0, host in foreign), said
         kept = {} if host in foreign else {"listen": f"{host}:8009"}
         assert read_configuration(second)["api"] == {"socket_mode": "0660", **kept}
+
+
+def test_machine_that_joins_by_ssh_drops_the_listen_address_of_another(nodes: list[Shell]) -> None:
+    """The requests are those of `leader quorum --ssh`."""
+    first, second = nodes
+    first.run(f"leader setup {start_server(first)} < /dev/null")
+    step, text = {"instances": [f"redis://{ADDRESS}:6379"]}, first.run(f"cat {CONFIG_FILE}").said
+    for host, is_kept in ((UNUSED_ADDRESS, False), (ADDRESS, True)):
+        join_files = {"leader.toml": f'{text}[api]\nlisten = "{host}:8009"\n'}
+        requests = f"{json.dumps(['inspect', step, join_files])}\n{json.dumps(['install', step])}"
+        said = second.run(f"rm -f /etc/leader/*; leader quorum --serve <<'END'\n{requests}\nEND").said
+        assert ("leader config set api.listen" in said) != is_kept, said
+        assert ("listen" in read_configuration(second).get("api", {})) == is_kept
 
 
 @pytest.mark.parametrize("password", ["", "sesame"])

@@ -19,6 +19,7 @@ from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.fake_ssh import connect_by_fake_ssh
 from tests.support.node import CLUSTER, Node, ProcessResult, Settings
 from tests.support.polling import until
+from tests.support.ports import free_port
 from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("quorum-command")
@@ -72,6 +73,18 @@ def test_config_set_changes_the_lease_on_all_nodes(cluster: Cluster) -> None:
     assert result.code == 0, result
     assert result.output.startswith(f"Running: leader quorum --lease 3s --ssh b --config {a.config}\n")
     assert {(node.status()["generation"], node.status()["lease_ms"]) for node in (a, b)} == {(3, 3000)}
+
+
+def test_config_set_advises_ssh_except_for_a_listen_address(cluster: Cluster) -> None:
+    """Each machine needs its own."""
+    a = cluster.nodes["a"]
+    until(lambda: len(a.status()["nodes"]) == 2, "a has seen b")
+    for key, value, advises_ssh in (
+        ("jobs.users", "root", True),
+        ("api.listen", f"127.0.0.1:{free_port()}", False),
+    ):
+        output = run(a, "config", "set", key, value).output
+        assert ("Not changed: b." in output, "--ssh" in output) == (True, advises_ssh), output
 
 
 def test_outdated_file_is_refused_by_the_check_and_repaired_on_all_nodes(cluster: Cluster) -> None:

@@ -15,6 +15,7 @@ from leader.admin.reconfigure.plan import ParsedConfigFile
 from leader.admin.reconfigure.setting_checks import check_not_mounted
 from leader.admin.setup import files
 from leader.admin.setup.cluster import CONFIG_PATH
+from leader.admin.setup.join import adapt_to_this_machine
 from leader.admin.setup.quorum_edit import QuorumStep
 from leader.admin.setup.redis_server import find_local_server, runs_servers
 from leader.admin.setup.servers import query_servers
@@ -122,9 +123,12 @@ class LocalQuorumChangeHost:
         """
         if join_files and not self.is_configured():
             files.check_conflicts(join_files)
-            self._join_files = join_files
             with files.staged_config(join_files) as config:
-                return _report(config)
+                text, advice = adapt_to_this_machine(join_files[files.CONFIGURATION], config)
+                report = _report(config)
+            self._join_files = {**join_files, files.CONFIGURATION: text}
+            report["warnings"] += [advice] if advice else []
+            return report
         current = read_config_file(self._path)
         self._expected_step = self._expected_step or current.step
         new = current.with_step(step)

@@ -34,7 +34,10 @@ def change_setting(change: SettingChange, hosts: Sequence[SettingHost], progress
             progress.announce(f"{nodes[index]}: warning: {warning}")
     omitted = [node for node in reports[0]["other_nodes"] if node not in nodes]
     if omitted and change.path[0] != "node":
-        progress.announce(f"Not changed: {', '.join(omitted)}. To include a node, add --ssh USER@HOST.")
+        advice = "To include a node, add --ssh USER@HOST."
+        if change.key == "api.listen" and change.value is not None:
+            advice = "Run this command on each of them, with an address of that machine."
+        progress.announce(f"Not changed: {', '.join(omitted)}. {advice}")
 
 
 def _check_same_cluster(reports: Sequence[SettingCheckReport]) -> None:

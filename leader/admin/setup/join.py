@@ -1,5 +1,7 @@
 """Apply a join token: on a new machine all of it, on a member only the quorum step or new secrets."""
 
+import shlex
+
 from leader.admin.setup import files
 from leader.admin.setup.addresses import can_listen_on, source_address
 from leader.admin.setup.cluster import install_files, load_local_config
@@ -16,13 +18,12 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
 
     An `observer` node never leads. `rotate` lets the token replace this node's secrets.
 
-    If the token's `[api] listen` is another machine's address, the agent could not start with it. That key is
-    then left out, and the result is a value to suggest instead. Otherwise the result is "".
+    Return the advice of `adapt_to_this_machine`, or "".
 
     Raises:
         Refused: the token is outdated or from another cluster; nothing was changed.
     """
-    existing, own_listen = files.read_existing(), ""
+    existing, advice = files.read_existing(), ""
     with files.staged_config(token) as offered:
         if is_member := set(token) <= set(existing):
             own = load_local_config()
@@ -34,9 +35,7 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
                     check_local_server(offered)
                 text = write_step(text, read_step(token[files.CONFIGURATION]))
         else:
-            text = token[files.CONFIGURATION]
-            if own_listen := _suggest_listen_address(offered.api.listen):
-                text = replace_key(text, ("api", "listen"), None)
+            text, advice = adapt_to_this_machine(token[files.CONFIGURATION], offered)
     if observer:
         text = replace_key(text, ("node", "observer"), value=True)
     updated = {**token, files.CONFIGURATION: text}
@@ -45,7 +44,22 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
             files.write(updated)
     else:
         install_files(updated, check_cluster)
-    return own_listen
+    return advice
+
+
+def adapt_to_this_machine(text: str, offered: Config) -> tuple[str, str]:
+    """Return another node's configuration text as a new node should have it, and advice on the difference.
+
+    `offered` is that text, parsed. Its `[api] listen` is left out if it is another machine's address, on
+    which nothing could reach this one. The advice is "" if the text is unchanged.
+    """
+    own_listen = _suggest_listen_address(offered.api.listen)
+    if not own_listen:
+        return text, ""
+    return replace_key(text, ("api", "listen"), None), (
+        f"[api] listen is another machine's address, so the HTTP port is off on {offered.node.name}. "
+        f"To turn it on, run there: leader config set api.listen {shlex.quote(own_listen)}"
+    )
 
 
 def _suggest_listen_address(listen: str) -> str:

@@ -22,7 +22,6 @@ from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.cli.config import as_service_user
 from leader.cli.setup.report import (
     print_first_steps,
-    print_listen_advice,
     print_next_steps,
     print_server_advice,
     print_supervisor_steps,
@@ -99,7 +98,8 @@ def setup(  # noqa: PLR0913 - one parameter for each option
         create_cluster(addresses, cluster, read_password, has_had_leader)
         print_server_advice(load_local_config())
     elif join:
-        print_listen_advice(join_cluster(read_token(), observer=observer, rotate=rotate))
+        if advice := join_cluster(read_token(), observer=observer, rotate=rotate):
+            print(advice)
     elif rotate:
         generate_new_secrets()
     is_restarted = plan is not None and install_and_report(plan)

@@ -60,15 +60,6 @@ def print_server_advice(config: Config) -> None:
             print(f"Note: {advice}")
 
 
-def print_listen_advice(address: str) -> None:
-    """Say how to turn on the HTTP port at `address`, if the join token's own address was left out."""
-    if address:
-        print(
-            "The token's [api] listen is another machine's address, so the HTTP port is off here. "
-            f"To turn it on, run: leader config set api.listen {shlex.quote(address)}"
-        )
-
-
 def print_first_steps() -> None:
     """Say what a machine with the service but without a configuration still needs."""
     warn_without_cron()
