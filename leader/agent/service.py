@@ -40,6 +40,7 @@ from leader.http_server.binding import TcpListener, bind_socket, remove_socket
 from leader.http_server.permissions import ApiPermissions
 from leader.http_server.server import ApiServer
 from leader.node.config_watcher import watch_configuration
+from leader.node.listen_watcher import watch_listen_address
 from leader.node.reload_check import check_reload
 from leader.redis_client.client import RedisServerClient
 
@@ -198,6 +199,8 @@ class AgentProcessRunner:
         ]
         if self._reload is not None:
             background.append(asyncio.create_task(_watch_configuration(agent, self._reload)))
+        if resources.tcp_listener.address:
+            background.append(asyncio.create_task(_watch_listen_address(agent, resources.tcp_listener)))
         try:
             await agent.run(server.drain, is_reloaded=resources.is_inherited)
         finally:
@@ -374,6 +377,19 @@ async def _watch_configuration(agent: Agent, load: Callable[[], Config]) -> None
         agent.features.is_config_refused = is_refused
 
     await watch_configuration(agent.config.source, load, agent.status.running_quorum, sleep, publish)
+
+
+async def _watch_listen_address(agent: Agent, listener: TcpListener) -> None:
+    """Check once a minute that this machine has the address of `[api] listen`, until cancelled."""
+
+    def leads(election: str) -> bool:
+        return agent.cluster.holder(election) is not None
+
+    def publish(address: str) -> None:
+        agent.features.absent_listen_address = address
+
+    sleep = partial(agent.heartbeats.sleep, MINUTE_NS)
+    await watch_listen_address(agent.config, listener, leads, sleep, publish)
 
 
 async def _block_signals(numbers: set[signal.Signals]) -> None:

@@ -16,7 +16,9 @@ from leader.base.setting_commands import format_list_arguments
 from leader.config.model import Config
 from leader.config.table import format_value
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.http_server.binding import is_absent_ip_address
 from leader.jobs.crontab.host import is_user
+from leader.problems.kinds import LISTEN_REMEDY
 from leader.problems.programs import DEFAULT_PATH, missing_program_error
 
 NEVER_LEADS = "the health check always fails, so this node cannot lead"
@@ -27,7 +29,11 @@ CONFIGURATION_SKIPPED = "configuration-skipped"
 
 def check_values(config: Config) -> list[DoctorFinding]:
     """Return the findings about commands and lists in the wrong form, and about missing programs."""
-    findings = [*check_health_check(config, is_agent_path=True), *_check_lists(config)]
+    findings = [
+        *check_health_check(config, is_agent_path=True),
+        *_check_lists(config),
+        *_check_listen(config),
+    ]
     for key, commands in _shell_commands(config):
         findings += _check_shell_commands(key, commands)
     return findings
@@ -143,6 +149,14 @@ def _check_lists(config: Config) -> Iterator[DoctorFinding]:
         for item in splits:
             summary = f"{key} has {format_value(item)}, which is taken as a single name"
             yield _finding("configuration-list", summary, impact, f"run {_set_list_command(key, corrected)}")
+
+
+def _check_listen(config: Config) -> Iterator[DoctorFinding]:
+    """Report an address that this machine lacks. It is only a note, since the address may still appear."""
+    if config.api.listen and is_absent_ip_address(config.api.listen):
+        summary = f"api.listen is {config.api.listen}, but this machine does not have that address"
+        impact = "the port stays closed until it does"
+        yield DoctorFinding(FindingSeverity.INFO, "configuration-note", summary, impact, LISTEN_REMEDY)
 
 
 def _set_list_command(key: str, items: Sequence[str]) -> str:

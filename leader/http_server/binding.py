@@ -245,6 +245,10 @@ class TcpListener:
         self.listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         return TcpListener(address, bind_tcp(address, timeout_s, shares_port=True))
 
+    def is_address_absent(self) -> bool:
+        """Return whether this machine lacks the address to which the socket is bound."""
+        return self.listening is not None and _is_absent(self.listening.family, self.listening.getsockname())
+
     def close(self) -> None:
         """Close the listening socket, if there is one."""
         if self.listening is not None:
@@ -287,10 +291,9 @@ def bind_tcp(
     Raises:
         ConfigurationError: the operating system reported an error.
     """
-    host, _, port = address.rpartition(":")
-    host = host.removeprefix("[").removesuffix("]")
+    host, port = _split_address(address)
     try:
-        family, kind, protocol, _, socket_address = resolve_address(host, int(port), timeout_s)[0]
+        family, kind, protocol, _, socket_address = resolve_address(host, port, timeout_s)[0]
         with contextlib.ExitStack() as undo:
             listening = undo.enter_context(socket.socket(family, kind, protocol))
             listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -314,6 +317,35 @@ def bind_tcp(
             is_temporary=isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL,
         ) from error
     return listening
+
+
+def _split_address(address: str) -> tuple[str, int]:
+    host, _, port = address.rpartition(":")
+    return host.removeprefix("[").removesuffix("]"), int(port)
+
+
+def is_absent_ip_address(address: str) -> bool:
+    """Return whether `host:port` has an IP address that this machine lacks. A name is not looked up."""
+    try:
+        family, *_, socket_address = socket.getaddrinfo(
+            *_split_address(address), flags=socket.AI_NUMERICHOST
+        )[0]
+    except socket.gaierror:
+        return False
+    return _is_absent(family, socket_address)
+
+
+def _is_absent(family: socket.AddressFamily, address: tuple[Any, ...]) -> bool:
+    """Return whether the kernel refuses to bind to the host of this socket address.
+
+    It never does with the sysctl `ip_nonlocal_bind`, by which an administrator allows floating addresses.
+    """
+    try:
+        with socket.socket(family) as probe:
+            probe.bind((address[0], 0, *address[2:]))
+    except OSError as error:
+        return error.errno == errno.EADDRNOTAVAIL
+    return False
 
 
 def _bind_absent_address(listening: socket.socket, address: tuple[Any, ...], refusal: OSError) -> None:

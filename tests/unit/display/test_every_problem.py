@@ -60,6 +60,7 @@ NEVER_ALERTED = {
     ProblemKind.PAUSED,
     ProblemKind.UNFIT,
     ProblemKind.INCIDENT,
+    ProblemKind.PORT_CLOSED,
     ProblemKind.LOST_RUNS,
     ProblemKind.SERVER_STARTING,
 }
@@ -210,6 +211,7 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.SERVER_STARTING: seen(with_restarted_server),
     ProblemKind.PAUSED: seen(with_view, pause=NodePauseView("kernel upgrade", "root", "noon", None)),
     ProblemKind.UNFIT: seen(with_view, unfit="the disk is full"),
+    ProblemKind.PORT_CLOSED: seen(replace, absent_listen_address="10.0.0.51:8009"),
     ProblemKind.BARRED: condition(rejection="other-configuration"),
     ProblemKind.UNDELIVERED: seen(
         replace, delivery_failures=[DeliveryFailure("b", "", "mail", 1, "exited with 1", None)]
