@@ -48,6 +48,7 @@ from tests.unit.problems.safeguard_examples import (
     STOPPED_SPARE,
     UNRESOLVED,
     with_lines,
+    with_node,
     with_scan_errors,
     with_view,
 )
@@ -212,6 +213,7 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.PAUSED: seen(with_view, pause=NodePauseView("kernel upgrade", "root", "noon", None)),
     ProblemKind.UNFIT: seen(with_view, unfit="the disk is full"),
     ProblemKind.PORT_CLOSED: seen(replace, absent_listen_address="10.0.0.51:8009"),
+    ProblemKind.UNREGISTERED: seen(with_node, "a", seen_ms_ago=HOUR_MS),
     ProblemKind.BARRED: condition(rejection="other-configuration"),
     ProblemKind.UNDELIVERED: seen(
         replace, delivery_failures=[DeliveryFailure("b", "", "mail", 1, "exited with 1", None)]
