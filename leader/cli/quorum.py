@@ -18,6 +18,7 @@ from leader.admin.reconfigure.replicas import refuse_in_replica
 from leader.admin.reconfigure.restore import restore_plan
 from leader.admin.reconfigure.setting_host import LocalSettingHost
 from leader.admin.reconfigure.ssh import connect, serve_requests
+from leader.admin.setup.output_check import check_output_stays_encrypted
 from leader.admin.setup.tokens import encode_token
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS, format_duration
@@ -95,6 +96,8 @@ def quorum(  # noqa: PLR0913 - one for each option
         refuse_in_replica("quorum.instances" if lease is None else "quorum.lease", config)
         plan = plan_change(config, addresses or (), lease)
         if token:
+            # A machine that joins with this token copies the shared records to the new servers.
+            check_output_stays_encrypted(plan.old.config, plan.joint.config)
             print(encode_token(join_files(plan.joint)))
         else:
             run_change(plan, ssh or (), forget or (), abort=abort)

@@ -263,6 +263,56 @@ def test_suggested_url_replaces_the_unused_servers_of_setup(nodes: list[Shell], 
     assert node.run("leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s").code == 0
 
 
+def fail_with_stored_output(node: Shell) -> None:
+    """Set up a cluster on its own server, and let a job fail there. The agent is job %2 of the shell."""
+    assert node.run(f"leader setup {ADDRESS}").code == 0
+    node.run("leader redis > /run/redis.log 2>&1 &\nleader agent > /run/agent.log 2>&1 &")
+    assert node.run("leader wait --timeout 60s").code == 0
+    node.run("leader once dump -c 'echo SECRET; exit 1'")
+    until(lambda: "SECRET" in node.run("leader job logs dump").said, "the output is stored")
+
+
+def assert_output_is_not_copied(node: Shell) -> None:
+    """Wait until the server without TLS has the record of that failure, and check that it has no output."""
+    read = "redis-cli hget leader:prod:records output/dump:default"
+    record = until(lambda: node.run(read).said.strip(), "the record is copied")
+    assert record.endswith(',""]'), record
+
+
+def test_move_to_a_server_without_tls_is_refused_until_no_output_is_stored(nodes: list[Shell]) -> None:
+    """Each way to begin the change is refused. The second node has the key off, but finds the first's output."""
+    first, second = nodes
+    fail_with_stored_output(first)
+    token = first.run("leader setup --token").said.strip()
+    assert second.run(f"echo {token} | leader setup --join").code == 0
+    login = '--user agent on ">$(cat /etc/leader/password)" "~*" "&*" +@all'
+    move = f"leader quorum --set {start_server(first, options=login)}"
+    key_is_on = "which has no TLS: first run `leader config set jobs.keep_output false` on every node"
+    assert_refused(first, move, key_is_on)
+    assert_refused(first, f"{move} --token", key_is_on)
+
+    second.run("leader config set jobs.keep_output false")
+    until(lambda: second.run(f"{move} --token").code != 0, "the server has the output")
+    assert_refused(second, move, "delete the rest, as with `leader job logs dump --delete`")
+
+    assert first.run("leader config set jobs.keep_output false").code == 0
+    until(lambda: first.run(f"{move} --token").code == 0, "the output is deleted")
+    join = f"echo {first.run(f'{move} --token').said.strip()} | leader setup --join"
+    second.run("leader config set jobs.keep_output true")
+    assert_refused(second, join, key_is_on)
+    first.run(f"{move} > /run/move.log 2>&1 &")
+    assert_output_is_not_copied(first)
+
+
+def test_setup_with_a_url_copies_no_output_of_the_trial(nodes: list[Shell]) -> None:
+    """Setup turns off `keep_output` by itself, but the output is still in the agent's state directory."""
+    node = nodes[0]
+    fail_with_stored_output(node)
+    assert node.run(f"kill %2; wait %2; leader setup {start_server(node)} < /dev/null").code == 0
+    node.run("leader agent > /run/agent.log 2>&1 &")
+    assert_output_is_not_copied(node)
+
+
 def test_password_error_advises_repeating_setup(nodes: list[Shell]) -> None:
     """There is no configuration file to correct yet."""
     node = nodes[0]

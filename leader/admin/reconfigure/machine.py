@@ -16,6 +16,7 @@ from leader.admin.reconfigure.setting_checks import check_not_mounted
 from leader.admin.setup import files
 from leader.admin.setup.cluster import CONFIG_PATH
 from leader.admin.setup.join import adapt_to_this_machine
+from leader.admin.setup.output_check import check_output_stays_encrypted
 from leader.admin.setup.quorum_edit import QuorumStep
 from leader.admin.setup.redis_server import find_local_server, runs_servers
 from leader.admin.setup.servers import query_servers
@@ -132,6 +133,7 @@ class LocalQuorumChangeHost:
         current = read_config_file(self._path)
         self._expected_step = self._expected_step or current.step
         new = current.with_step(step)
+        check_output_stays_encrypted(current.config, new.config)
         report = _report(new.config)
         report["warnings"] += find_overwrite_warnings(self._path, current.text, new.text)
         return report

@@ -5,6 +5,7 @@ import shlex
 from leader.admin.setup import files
 from leader.admin.setup.addresses import can_listen_on, source_address
 from leader.admin.setup.cluster import install_files, load_local_config
+from leader.admin.setup.output_check import check_output_stays_encrypted
 from leader.admin.setup.quorum_edit import read_step, write_step
 from leader.admin.setup.servers import check_cluster, check_local_server, check_step
 from leader.admin.setup.toml_edit import replace_key
@@ -30,6 +31,7 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
             _check_same_cluster(own, offered, token, rotate=rotate)
             text = existing[files.CONFIGURATION]
             if _supersedes(offered, own):
+                check_output_stays_encrypted(own, offered)
                 check_step(own, offered)
                 if not rotate:  # the local server still has the old secrets
                     check_local_server(offered)
