@@ -23,6 +23,7 @@ from leader.admin.reconfigure.setting_syntax import (
     refuse_cluster_wide_key,
     split_assignment,
 )
+from leader.admin.setup.files import share_with_services
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
@@ -222,21 +223,29 @@ def _run_change(change: SettingChange, destinations: Sequence[str], file: str | 
 def write_example(path: Path, *, force: bool) -> None:
     """Write the commented example configuration, creating its directory if needed.
 
+    The user may add secrets, so a new file gets the permissions of one from `leader setup`, whatever the umask.
+
     Raises:
         Refused: the file already exists or cannot be written.
     """
     if path.is_dir():
         raise Refused(f"{path} is a directory: name a file in it by --config")
+    umask = os.umask(0o022)  # the agent must be able to enter a new directory
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        with path.open("w" if force else "x", encoding="utf-8") as file:
-            file.write(example())
+        if not (force and path.exists()):
+            path.touch(0o600, exist_ok=force)
+            if os.geteuid() == 0:
+                share_with_services(path)
+        path.write_text(example(), encoding="utf-8")
     except OSError as error:
         if isinstance(error, FileExistsError) and path.exists():
             raise Refused(f"{path} already exists: --force overwrites it, --config names another") from None
         raise Refused(
             f"{path} cannot be written ({error.strerror}): run this as root, or name another with --config"
         ) from None
+    finally:
+        os.umask(umask)
 
 
 def _check_against_agent(config: Config) -> None:

@@ -313,6 +313,47 @@ def test_setup_with_a_url_copies_no_output_of_the_trial(nodes: list[Shell]) -> N
     assert_output_is_not_copied(node)
 
 
+@pytest.mark.parametrize(
+    ("prepare", "closed"), [("groupadd -f leader", "640 leader"), ("groupdel -f leader", "640 root")]
+)
+def test_setup_closes_only_the_secrets_in_its_directory(
+    nodes: list[Shell], prepare: str, closed: str
+) -> None:
+    """The files are written by hand, with the usual umask. Without the package, there is no group."""
+    node = nodes[0]
+    node.run(f"""
+        {prepare}; umask 022; cd /etc/leader; echo sesame | tee password > /run/password
+        openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout client.key -out client.pem
+        cat client.key client.pem > both.pem; ln -s /run/password link
+    """)
+
+    def modes_after_setup(url: str, keys: str, names: str) -> tuple[list[str], str]:
+        text = f'cluster = "prod"\n[quorum]\ninstances = ["{url}"]\n{keys}'
+        said, code = node.run(f"echo '{text}' > {CONFIG_FILE}; leader setup")
+        assert code == 0, said
+        return node.run(f"stat -L -c '%a %G' {names}").said.splitlines(), said
+
+    url, tls = (
+        f"rediss://{ADDRESS}",
+        'tls = {cert_file = "/etc/leader/client.pem", key_file = "/etc/leader/client.key"}',
+    )
+    keys = f'password_file = "/etc/leader/password"\n{tls}'
+    modes, said = modes_after_setup(url, keys, "password client.key client.pem leader.toml")
+    assert modes == [closed, closed, "644 root", "644 root"]
+    assert said.count("Every user could read") == 2
+
+    keys = 'password_file = "/etc/leader/link"\ntls.cert_file = "/etc/leader/both.pem"'
+    modes, said = modes_after_setup(f"rediss://:sesame@{ADDRESS}", keys, "both.pem leader.toml link")
+    assert modes == [closed, closed, "644 root"]
+    assert "every user can read /etc/leader/link; chmod o-r" in said
+
+
+def test_file_of_config_init_is_readable_only_by_root_and_the_services(nodes: list[Shell]) -> None:
+    """So the agent can start without `leader setup`."""
+    nodes[0].run("groupadd -f leader; rmdir /etc/leader; umask 077; leader config init")
+    assert nodes[0].run(f"stat -c '%a %G' /etc/leader {CONFIG_FILE}").said == "755 root\n640 leader\n"
+
+
 def test_password_error_advises_repeating_setup(nodes: list[Shell]) -> None:
     """There is no configuration file to correct yet."""
     node = nodes[0]

@@ -145,7 +145,7 @@ class LocalQuorumChangeHost:
         """
         if not self.is_configured():
             files.write(self._join_files)
-            files.grant_service_access()
+            files.set_permissions(load(self._path))
         current = read_config_file(self._path)
         if self._expected_step and current.step not in (self._expected_step, step):
             raise Refused(f"{self._path} has changed meanwhile: run only one `leader quorum` at a time")

@@ -5,6 +5,7 @@ import os
 import re
 import secrets
 import shutil
+import stat
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
@@ -166,13 +167,43 @@ def _replace(path: Path, text: str) -> None:
     sync_directory(path.parent)
 
 
-def grant_service_access() -> None:
-    """Let the `leader` group read the configuration and secret files, so that the services can use them.
+def set_permissions(config: Config) -> list[Path]:
+    """Let the services read the files of `config`, and close its secrets to other users.
 
-    Files that are already world-readable are left unchanged.
+    Return the secret files that every user could read. Other world-readable files stay so.
     """
+    exposed = [path for path in _secret_files(config) if path.stat().st_mode & stat.S_IROTH]
+    for path in exposed:
+        try:
+            share_with_services(path)
+            path.chmod(stat.S_IMODE(path.stat().st_mode) & ~stat.S_IRWXO)
+        except OSError as error:
+            raise Refused(
+                f"every user can read {path}, and its mode cannot be changed: {error.strerror}"
+            ) from None
     for path in (Path(FOLDER, name) for name in NAMES):
-        if path.exists() and not path.stat().st_mode & 0o004:
-            with suppress(LookupError):  # there is no package, so there is no group
-                shutil.chown(path, group=GROUP)
-                path.chmod(0o640)
+        if path.exists() and not path.stat().st_mode & stat.S_IROTH:
+            share_with_services(path)
+    return exposed
+
+
+def _secret_files(config: Config) -> list[Path]:
+    """Return the files in /etc/leader with a password or a TLS key. One elsewhere may be another program's too."""
+    quorum, tls = config.quorum, config.quorum.tls
+    has_password = any(server.has_own_password for server in quorum.all_instances)
+    names = [quorum.password_file, tls.key_file, config.source if has_password else ""]
+    # A certificate's file may contain its key, as the one from `new_secrets` does.
+    names += [
+        name
+        for name in (tls.cert_file, tls.pinned_file)
+        if name and b"PRIVATE KEY" in Path(name).read_bytes()
+    ]
+    paths = dict.fromkeys(Path(name).resolve() for name in names if name)
+    return [path for path in paths if path.is_relative_to(Path(FOLDER).resolve())]
+
+
+def share_with_services(path: Path) -> None:
+    """Let the `leader` group read a file, and no other users but its owner."""
+    with suppress(LookupError):  # there is no package, so there is no group
+        shutil.chown(path, group=GROUP)
+        path.chmod(0o640)

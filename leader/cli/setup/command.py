@@ -120,12 +120,18 @@ def install_and_report(plan: InstallationPlan) -> bool:
         print(f"Kept {path}, which was changed or written by hand. To replace it, delete it and repeat this.")
     if not services.agent_runs_outside(plan.environment):
         return False
-    files.grant_service_access()
+    set_permissions_and_report()
     with as_service_user(None):
         load_local_config()  # with an invalid file, the agent would stop and not start again
     services.systemctl(f"try-restart leader-contend@* {services.AGENT}")
     print("The agent was restarted, because it ran from another environment.")
     return True
+
+
+def set_permissions_and_report() -> None:
+    """Give the services access to this machine's files, and name the secrets that were open to all."""
+    for path in files.set_permissions(load_local_config()):
+        print(f"Every user could read {path}, which has a secret. Now only its owner and its group can.")
 
 
 def activate(
@@ -146,7 +152,9 @@ def activate(
             f"This node is a member already. It {verb} generation {config.quorum.generation} "
             "and keeps its own settings."
         )
-    files.grant_service_access()
+    set_permissions_and_report()
+    for warning in load_local_config().warnings:
+        print(f"Warning: {warning}")
     if services.has_systemd_units():
         # Agents reread the secrets for each new connection. A reload would drop those that still work.
         reload = not rotate or files.read_existing()[files.CONFIGURATION] != before.get(files.CONFIGURATION)

@@ -1,6 +1,7 @@
 """`leader config check`, `show` and `init`."""
 
 import os
+import os
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
@@ -93,6 +94,21 @@ def test_init_overwrites_existing_file_only_with_force(file: Path) -> None:
     assert file.read_text() == "mine"
     run("init", "--config", str(file), "--force")
     assert "[quorum]" in file.read_text()
+
+
+@pytest.mark.parametrize("umask", [0o000, 0o077])
+def test_init_ignores_the_umask(file: Path, umask: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The file may get secrets, and the agent must be able to enter its directory."""
+    monkeypatch.setattr("leader.admin.setup.files.GROUP", "no-such-group")
+    original = os.umask(umask)
+    try:
+        run("init", "--config", str(file))
+    finally:
+        assert os.umask(original) == umask
+    assert [path.stat().st_mode & 0o777 for path in (file.parent, file)] == [0o755, 0o600]
+    file.chmod(0o644)
+    run("init", "--config", str(file), "--force")
+    assert file.stat().st_mode & 0o777 == 0o644
 
 
 def test_init_to_unwritable_path_suggests_config_option(tmp_path: Path) -> None:
