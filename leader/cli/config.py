@@ -223,7 +223,7 @@ def _run_change(change: SettingChange, destinations: Sequence[str], file: str | 
 def write_example(path: Path, *, force: bool) -> None:
     """Write the commented example configuration, creating its directory if needed.
 
-    The user may add secrets, so a new file gets the permissions of one from `leader setup`, whatever the umask.
+    The user may add secrets, so a new file gets the same mode as setup's, whatever the umask.
 
     Raises:
         Refused: the file already exists or cannot be written.

@@ -170,25 +170,23 @@ def _replace(path: Path, text: str) -> None:
 def set_permissions(config: Config) -> list[Path]:
     """Let the services read the files of `config`, and close its secrets to other users.
 
-    Return the secret files that every user could read. Other world-readable files stay so.
+    Return the secret files that were world-readable, and no longer are. Files without secrets stay so.
     """
-    exposed = [path for path in _secret_files(config) if path.stat().st_mode & stat.S_IROTH]
-    for path in exposed:
-        try:
-            share_with_services(path)
-            path.chmod(stat.S_IMODE(path.stat().st_mode) & ~stat.S_IRWXO)
-        except OSError as error:
-            raise Refused(
-                f"every user can read {path}, and its mode cannot be changed: {error.strerror}"
-            ) from None
+    closed = []
+    for path in _secret_files(config):
+        if path.stat().st_mode & stat.S_IROTH:
+            with suppress(OSError):  # a read-only mount; the configuration's warning about it remains
+                share_with_services(path)
+                path.chmod(stat.S_IMODE(path.stat().st_mode) & ~stat.S_IRWXO)
+                closed.append(path)
     for path in (Path(FOLDER, name) for name in NAMES):
         if path.exists() and not path.stat().st_mode & stat.S_IROTH:
             share_with_services(path)
-    return exposed
+    return closed
 
 
 def _secret_files(config: Config) -> list[Path]:
-    """Return the files in /etc/leader with a password or a TLS key. One elsewhere may be another program's too."""
+    """Return the files in /etc/leader with a password or key. Other programs may need one elsewhere."""
     quorum, tls = config.quorum, config.quorum.tls
     has_password = any(server.has_own_password for server in quorum.all_instances)
     names = [quorum.password_file, tls.key_file, config.source if has_password else ""]

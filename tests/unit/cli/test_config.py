@@ -1,7 +1,6 @@
 """`leader config check`, `show` and `init`."""
 
 import os
-import os
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
