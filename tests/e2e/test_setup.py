@@ -8,11 +8,13 @@ import re
 import sys
 import tomllib
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.released import install_release
+from tests.e2e.terminal import Terminal, on_terminal
 from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.shell import Shell, network, shells
@@ -275,12 +277,13 @@ def fail_with_stored_output(node: Shell) -> None:
 def assert_output_is_not_copied(node: Shell) -> None:
     """Wait until the server without TLS has the record of that failure, and check that it has no output."""
     read = "redis-cli hget leader:prod:records output/dump:default"
-    record = until(lambda: node.run(read).said.strip(), "the record is copied")
+    until(lambda: node.run(read).said != "\n", "the record is copied")
+    record = node.run(read).said.strip()
     assert record.endswith(',""]'), record
 
 
 def test_move_to_a_server_without_tls_is_refused_until_no_output_is_stored(nodes: list[Shell]) -> None:
-    """Each way to begin the change is refused. The second node has the key off, but finds the first's output."""
+    """Each way to begin the change is refused. The second node has the key off, but finds the output."""
     first, second = nodes
     fail_with_stored_output(first)
     token = first.run("leader setup --token").said.strip()
@@ -324,7 +327,7 @@ def test_setup_closes_only_the_secrets_in_its_directory(
     node.run(f"""
         {prepare}; umask 022; cd /etc/leader; echo sesame | tee password > /run/password
         openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout client.key -out client.pem
-        cat client.key client.pem > both.pem; ln -s /run/password link
+        cat client.key client.pem > both.pem; chmod 644 client.key; ln -s /run/password link
     """)
 
     def modes_after_setup(url: str, keys: str, names: str) -> tuple[list[str], str]:
@@ -347,11 +350,73 @@ def test_setup_closes_only_the_secrets_in_its_directory(
     assert modes == [closed, closed, "644 root"]
     assert "every user can read /etc/leader/link; chmod o-r" in said
 
+    node.run("chmod 644 password; mount --bind -o ro password password")
+    modes, said = modes_after_setup(url, 'password_file = "/etc/leader/password"', "password")
+    assert (modes[0][:3], "could read" in said, "every user can read" in said) == ("644", False, True)
+
 
 def test_file_of_config_init_is_readable_only_by_root_and_the_services(nodes: list[Shell]) -> None:
     """So the agent can start without `leader setup`."""
     nodes[0].run("groupadd -f leader; rmdir /etc/leader; umask 077; leader config init")
     assert nodes[0].run(f"stat -c '%a %G' /etc/leader {CONFIG_FILE}").said == "755 root\n640 leader\n"
+
+
+@contextmanager
+def setup_on_terminal(node: Shell, *arguments: str) -> Iterator[Terminal]:
+    """Run `leader setup` on a terminal of this node, and leave the password empty."""
+    enter = ["nsenter", f"--target={node.pid}", "--net", "--mount", "--uts"]
+    with on_terminal([*enter, "leader", "setup", *arguments], {"PATH": "/usr/bin:/bin"}) as terminal:
+        terminal.shows("if they have one: ")
+        terminal.press(b"\n")
+        yield terminal
+
+
+def test_setup_asks_on_a_terminal_before_it_joins_running_nodes(nodes: list[Shell]) -> None:
+    """The second machine even has the first one's name. Only a yes writes a file."""
+    first, second = nodes
+    url, joins = start_server(first), "will join cluster prod, which already runs on web-1."
+    second.run("hostname web-1")
+    with setup_on_terminal(first, url) as terminal:
+        assert (terminal.ends(), "will join" in terminal.output) == (0, False)
+    assert first.run("leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s").code == 0
+    for answer, code in ((b"\n", 1), (b"no\n", 1), (b"\x04", 1), (b"\xff\n", 1), (b"Y\n", 0)):
+        with setup_on_terminal(second, url) as terminal:
+            terminal.shows("[y/N] ")
+            assert joins in terminal.output
+            assert second.run("ls /etc/leader").said == ""
+            terminal.press(answer)
+            assert (terminal.ends(), "a new name after --cluster" in terminal.output) == (code, bool(code))
+    assert read_configuration(second)["cluster"] == "prod"
+
+    second.run(f"rm /etc/leader/*; leader setup {UNUSED_ADDRESS}")
+    with setup_on_terminal(second, url) as terminal:
+        terminal.shows("[y/N] ")
+        terminal.press(b"\n")
+        assert terminal.ends() == 1
+    assert UNUSED_ADDRESS in read_configuration(second)["quorum"]["instances"][0]
+
+
+def test_setup_does_not_ask_in_a_script_with_a_cluster_name_or_without_running_nodes(
+    nodes: list[Shell],
+) -> None:
+    """It still names the nodes that it joins."""
+    first, second = nodes
+    url, joins = start_server(first), "will join cluster prod, which already runs on web-1."
+    first.run(f"leader setup {url} < /dev/null")
+    assert first.run("leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s").code == 0
+    said, code = second.run(f"leader setup {url} < /dev/null")
+    assert (code, joins in said) == (0, True), said
+
+    def names_nodes(*options: str) -> bool:
+        second.run("rm /etc/leader/*")
+        with setup_on_terminal(second, url, *options) as terminal:
+            assert terminal.ends() == 0
+            return "will join" in terminal.output
+
+    assert names_nodes("--cluster", "prod")
+    assert not names_nodes("--cluster", "billing")
+    first.run("kill $!; wait $!")
+    assert not names_nodes()
 
 
 def test_password_error_advises_repeating_setup(nodes: list[Shell]) -> None:

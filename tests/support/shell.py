@@ -41,6 +41,11 @@ class Shell:
         self._process = process
         self.run(SETUP_SCRIPT.format(writable=" ".join(WRITABLE), name=name, directory=directory))
 
+    @property
+    def pid(self) -> int:
+        """The ID of a process in the node's network, mount and UTS namespaces, for `nsenter`."""
+        return self._process.pid
+
     def run(self, block: str) -> ShellResult:
         """Run a block of commands, and return its result."""
         self.begin(block)

@@ -3,6 +3,7 @@
 import re
 import tomllib
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import tomlkit
@@ -73,14 +74,15 @@ def create_cluster(
     name: str | None,
     read_password: Callable[[], str],
     has_had_leader: Callable[[Config], bool],
+    confirm_join: Callable[[Config], None],
 ) -> None:
     """Write the configuration and secrets for a new cluster with Redis servers at `addresses`.
 
     Without a `name`, an existing cluster keeps its own, and a new one gets the default.
 
     If this machine is already configured with other addresses, the cluster is recreated, provided that it
-    is not in use yet. `has_had_leader` helps to decide that. `read_password` is called only for externally
-    managed servers.
+    is not in use yet. `has_had_leader` helps to decide that. `read_password` and `confirm_join` are called
+    only for externally managed servers, which other nodes may use already; the latter before any write.
     """
     if len(addresses) not in SERVER_COUNTS:
         raise UsageError(
@@ -96,6 +98,7 @@ def create_cluster(
     if len(local) > 1:
         raise UsageError(f"{local[0]} and {local[1]} are both this machine: list each machine once")
     existing, cluster = files.read_existing(), name or files.DEFAULT_CLUSTER
+    check_external = partial(_check_external_servers, confirm_join=confirm_join)
     if files.CONFIGURATION in existing:
         own = load_local_config()
         if name and name != own.cluster:
@@ -106,14 +109,20 @@ def create_cluster(
             raise Refused(f"{CONFIG_PATH} lists other servers: {CHANGE_ADVICE}; {START_OVER_ADVICE}")
         _check_alone(own, len(urls), had_leader=has_had_leader(own))
         if are_external:
-            _switch_to_external_servers(external_server_files(own.cluster, listed.instances, read_password))
+            external = external_server_files(own.cluster, listed.instances, read_password)
+            _switch_to_external_servers(external, check_external)
         else:
             _replace_servers(own, urls)
     elif are_external:
-        install_files(external_server_files(cluster, listed.instances, read_password), check_voters)
+        install_files(external_server_files(cluster, listed.instances, read_password), check_external)
     else:
         text = files.render_configuration(urls, USER, password=True, certificate=True, cluster=cluster)
         install_files({**files.new_secrets(), **existing, files.CONFIGURATION: text}, check_unused)
+
+
+def _check_external_servers(config: Config, confirm_join: Callable[[Config], None]) -> None:
+    check_voters(config)
+    confirm_join(config)
 
 
 def _check_alone(own: Config, new_count: int, *, had_leader: bool) -> None:
@@ -147,8 +156,11 @@ def _replace_servers(own: Config, urls: list[str]) -> None:
     _stop_and_replace_files(new_files)
 
 
-def _switch_to_external_servers(external: files.SetupFiles) -> None:
-    """Recreate the cluster with the servers and the password of `external`, and keep the other settings."""
+def _switch_to_external_servers(external: files.SetupFiles, check: Callable[[Config], None]) -> None:
+    """Recreate the cluster with the servers and the password of `external`, and keep the other settings.
+
+    The callback `check` must accept the new configuration.
+    """
     text = files.read_existing()[files.CONFIGURATION]
     old, new = tomllib.loads(merge_jobs_tables(text)), tomllib.loads(external[files.CONFIGURATION])
     keys = [("quorum", key) for key in old["quorum"] | new["quorum"]]
@@ -158,7 +170,7 @@ def _switch_to_external_servers(external: files.SetupFiles) -> None:
         text = replace_key(text, (table, key), new.get(table, {}).get(key))
     new_files = {**external, files.CONFIGURATION: text}
     with files.staged_config(new_files) as config:
-        check_voters(config)
+        check(config)
     _stop_and_replace_files(new_files)
 
 

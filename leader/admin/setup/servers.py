@@ -82,11 +82,24 @@ def stored_lease_ms(config: Config) -> int | None:
 
 def other_nodes(config: Config) -> list[RawNodeRegistryEntry]:
     """Read the other nodes' registrations from the reachable Redis servers, keeping the newest per node."""
+    return [entry for entry in _registered_nodes(config) if entry.node != config.node.name]
+
+
+def live_nodes(config: Config) -> list[str]:
+    """Return the sorted names of the running nodes. Another machine may have this one's name."""
+    max_age_ms = LIVE_LEASES * config.quorum.lease_ms
+    # A node that has stopped leaves an empty entry.
+    return sorted(
+        entry.node for entry in _registered_nodes(config) if entry.text and entry.age_ms < max_age_ms
+    )
+
+
+def _registered_nodes(config: Config) -> list[RawNodeRegistryEntry]:
     registry_client = NodeRegistryClient()
     results = asyncio.run(request_all(config, registry_client.read))
     found = [entry for result in results.values() if not isinstance(result, RedisProblem) for entry in result]
     found.sort(key=lambda entry: entry.age_ms, reverse=True)
-    return list({entry.node: entry for entry in found if entry.node != config.node.name}.values())
+    return list({entry.node: entry for entry in found}.values())
 
 
 def check_local_server(config: Config) -> None:

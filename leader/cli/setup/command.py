@@ -5,6 +5,7 @@ Each form validates, writes the missing files and starts the services, so an int
 
 import os
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -20,6 +21,7 @@ from leader.admin.setup.tokens import encode_token, find_token
 from leader.base.paths import agent_state_directory
 from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.cli.config import as_service_user
+from leader.cli.setup.confirmation import confirm_join
 from leader.cli.setup.report import (
     print_first_steps,
     print_next_steps,
@@ -95,7 +97,8 @@ def setup(  # noqa: PLR0913 - one parameter for each option
     with suppress(ConfigurationError):  # a new machine, or a missing file that the token may supply
         previous = load_local_config()
     if addresses:
-        create_cluster(addresses, cluster, read_password, has_had_leader)
+        confirm = partial(confirm_join, is_named=cluster is not None)
+        create_cluster(addresses, cluster, read_password, has_had_leader, confirm)
         print_server_advice(load_local_config())
     elif join:
         if advice := join_cluster(read_token(), observer=observer, rotate=rotate):

@@ -171,7 +171,7 @@ def test_no_argument_of_setup_reveals_its_password(tmp_path: Path, monkeypatch: 
 
     for url in URLS:
         addresses = url.replace(",", " ").split()
-        assert not assert_secret(url, cluster.create_cluster, addresses, None, refuse_prompt, bool)
+        assert not assert_secret(url, cluster.create_cluster, addresses, None, refuse_prompt, bool, bool)
     assert prompts
 
 
