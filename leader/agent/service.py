@@ -12,6 +12,7 @@ import signal
 import socket
 import sys
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
@@ -131,11 +132,16 @@ class AgentProcessRunner:
                 f"{directories.state} is the directory for both runtime and state: name another one for one "
                 "of them with LEADER_RUNTIME_DIR or LEADER_STATE_DIR"
             )
-        locks = tuple(FileLock(path) for path in self._paths.locked)
-        tcp_listener = TcpListener.open(api.listen, allows_absent_address=True)
-        return SocketsAndLocks(
-            bind_socket(self._paths.socket, runtime_files.socket_mode(api), gid), tcp_listener, locks, gid=gid
-        )
+        with ExitStack() as undo:  # a retry within this process must find the locks and the port free
+            acquired = []
+            for path in self._paths.locked:
+                acquired.append(FileLock(path))
+                undo.callback(acquired[-1].release)
+            tcp_listener = TcpListener.open(api.listen, allows_absent_address=True)
+            undo.callback(tcp_listener.close)
+            unix_socket = bind_socket(self._paths.socket, runtime_files.socket_mode(api), gid)
+            undo.pop_all()
+        return SocketsAndLocks(unix_socket, tcp_listener, tuple(acquired), gid=gid)
 
     def _inherited_tcp_listener(self) -> TcpListener:
         """Return the TCP listener that the previous agent process passed on at a reload.

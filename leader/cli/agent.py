@@ -20,15 +20,14 @@ from leader.base.paths import (
     client_socket,
     user_runtime_directory,
 )
+from leader.cli.start_retry import retry_temporary_faults
 from leader.config.load import from_document, load
-from leader.errors import AgentAlreadyRunningError, ConfigurationError, UsageError
+from leader.errors import AgentAlreadyRunningError, UsageError
 from leader.guards.options import parse_arguments
 from leader.redis_client.factory import make_instances
 
 DEV_LEASE = "2s"
 FIRST_NODE = "a"
-TEMPORARY_FAILURE = 75
-"""systemd restarts the agent after this exit code, but never after that of an invalid configuration."""
 
 
 def main(arguments: list[str]) -> int | None:
@@ -60,15 +59,14 @@ def serve(config: str, node: str, socket: str, log_style: str, *, dev: bool) -> 
             raise UsageError("--dev needs no configuration: leave out --config, or leave out --dev")
         return run_dev(node, socket)
     load_config = partial(load, config or None, node=node or None)
-    try:
+
+    def run() -> int:
         loaded = load_config()
         for note in (*loaded.warnings, *loaded.notes):
             log.warning("%s", note)
         return AgentProcessRunner(loaded, runtime_paths(socket), make_instances, load_config).run()
-    except ConfigurationError as error:
-        if error.is_temporary:
-            error.exit_code = TEMPORARY_FAILURE
-        raise
+
+    return retry_temporary_faults(run)
 
 
 def runtime_paths(socket: str) -> AgentPaths:

@@ -3,6 +3,7 @@
 import typer
 
 from leader.admin.setup.redis_server import exec_server
+from leader.cli.start_retry import retry_temporary_faults
 from leader.config.load import load_for_redis_server
 
 
@@ -14,4 +15,4 @@ def redis(
     It stores nothing on disk, requires TLS and accepts only this cluster's agents. It listens on this
     machine's listed address, or on all interfaces if no listed address is local.
     """
-    exec_server(load_for_redis_server(config or None))
+    exec_server(retry_temporary_faults(lambda: load_for_redis_server(config or None)))

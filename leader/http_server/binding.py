@@ -197,6 +197,8 @@ KEEPALIVE_TIMEOUT_S = 30
 PROBE_S = 10
 IP_FREEBIND = 15
 """Allows binding to an address that the machine lacks, also for IPv6. Source: ip(7) and linux/in.h."""
+TEMPORARY_BIND_ERRNOS = (errno.EADDRNOTAVAIL, errno.EADDRINUSE)
+"""The port may be held by a program that is stopping, or be the source port of an outgoing connection."""
 
 AddressInfo = Sequence[tuple[socket.AddressFamily, socket.SocketKind, int, str, Any]]
 
@@ -314,7 +316,7 @@ def bind_tcp(
             f"the agent cannot listen at {address} ({error.strerror or error}): "
             "set [api] listen to an address of this machine whose port is free, "
             "with LEADER_LISTEN or `leader config set api.listen HOST:PORT`",
-            is_temporary=isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL,
+            is_temporary=isinstance(error, socket.gaierror) or error.errno in TEMPORARY_BIND_ERRNOS,
         ) from error
     return listening
 

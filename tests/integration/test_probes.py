@@ -16,7 +16,7 @@ from tests.support.ports import fetch, free_port
 from tests.support.redis_servers import RedisServers
 
 pytestmark = pytest.mark.xdist_group("probes")
-BAD_CONFIGURATION = 78
+TEMPORARY_FAILURE = 75
 LEASE = "3s"
 FLOOD_S = 6.0
 """Long enough for several renewals."""
@@ -115,14 +115,14 @@ def test_tcp_listener_stays_open_during_a_reload(probed: Cluster, ports: dict[st
     assert fetch(ports[leader.name], "/livez").status == 200
 
 
-def test_taken_port_exits_78(shared_tcp: RedisServers) -> None:
+def test_taken_port_exits_75(shared_tcp: RedisServers) -> None:
     """The error names the address."""
     with ExitStack() as stack:
         other = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         address = f"127.0.0.1:{other.getsockname()[1]}"
         node = stack.enter_context(standalone_node(listening(Settings(shared_tcp.urls, LEASE), address)))
         ended = node.run_agent()
-        assert ended.code == BAD_CONFIGURATION
+        assert ended.code == TEMPORARY_FAILURE
         assert f"cannot listen at {address}" in only_error_line(ended)
         assert not node.socket.exists()
 

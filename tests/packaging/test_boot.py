@@ -2,6 +2,8 @@
 
 import pytest
 
+from leader.base.clock import now_ns
+from leader.cli.start_retry import RETRY_TIMEOUT_NS
 from tests.packaging.installed import FILE, PORTS, configure, installed, lead, term, wait_until_leader
 from tests.support.polling import until
 
@@ -72,6 +74,17 @@ def test_agent_starts_once_its_password_file_is_written(node):
     for port in PORTS:
         node.do(f"redis-cli -p {port} config set requirepass example-secret")
     node.do(f"echo example-secret > {PASSWORD}")
+    wait_until_leader(node)
+
+
+def test_agent_starts_once_its_port_is_free(node):
+    """Each process retries for some seconds, so that systemd does not load Python every second."""
+    configure(node, f'[api]\nlisten = "127.0.0.1:{PORTS[0]}"\n')
+    started_ns = now_ns()
+    assert not node.succeeds("systemctl start leader")
+    assert now_ns() - started_ns >= RETRY_TIMEOUT_NS
+    assert_agent_is_retried(node, "Address already in use")
+    node.do(f"systemctl stop redis@{PORTS[0]}")
     wait_until_leader(node)
 
 
