@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.packaging.installed import lead
+from tests.packaging.installed import configure, installed, lead, wait_until_leader
 from tests.packaging.machine import Machine
 from tests.support.polling import until
 
@@ -16,6 +16,8 @@ pytestmark = [
     pytest.mark.timeout(400),
 ]
 SPOOL = "/var/spool/cron/crontabs"
+SCAN_SOCKET = "/run/leader-scan.sock"
+UNITS = "/etc/systemd/system"
 
 
 def inventory(node: Machine) -> dict[str, Any]:
@@ -62,8 +64,25 @@ def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> Non
 
     node.do("systemctl stop leader-scan.socket && systemctl kill --kill-whom=main -s HUP leader")
     errors = until(lambda: inventory(node).get("scan_errors"), "the agent scans by itself", 60)
-    assert errors == [{"code": "unreadable", "file": SPOOL, "number": 0}]
+    assert errors == [{"code": "unreadable", "file": path, "number": 0} for path in (SCAN_SOCKET, SPOOL)]
     remedy = "systemctl start leader-scan.socket && systemctl reload leader"
     assert remedy in node.run("leader doctor --json").output
     node.do(remedy)
     until(lambda: inventory(node).get("complete"), "the inventory is complete again", 60)
+
+
+def test_scanner_survives_many_restarts_and_its_failure_is_a_problem(deb) -> None:
+    """The socket restarts with the agent. The scanner then fails before the node's first complete scan."""
+    with installed(deb) as node:
+        configure(node)
+        node.write(f"{UNITS}/leader-scan.socket.d/limit.conf", "[Unit]\nStartLimitBurst=2\n")
+        node.write(f"{UNITS}/leader-scan@.service.d/fail.conf", "[Service]\nExecStartPre=/bin/false\n")
+        node.do("echo DefaultStartLimitIntervalSec=1h >> /etc/systemd/system.conf; systemctl daemon-reexec")
+        node.do("for _ in 1 2 3 4; do systemctl restart leader; done")
+        assert node.shown("leader-scan.socket", "ActiveState") == "active"
+
+        wait_until_leader(node)
+        until(lambda: "cannot reach the scanner" in node.run("leader health").output, "health warns", 60)
+        node.do(f"rm {UNITS}/leader-scan@.service.d/fail.conf; systemctl daemon-reload")
+        until(lambda: inventory(node).get("complete"), "the agent retries without a reload", 180)
+        assert "scan" not in node.run("leader health").output

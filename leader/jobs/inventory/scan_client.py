@@ -6,23 +6,39 @@ scanner for each connection. Without that unit, a child process scans the files 
 
 import asyncio
 import contextlib
+import errno
 import json
 import os
 import socket
-from dataclasses import asdict, field
+from dataclasses import asdict, field, replace
 from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.python_command import python_command
+from leader.base.systemd_service import is_systemd_service
 from leader.jobs.crontab.container.scheduler_file import has_scheduler_file
 from leader.jobs.crontab.file_access import CalledCommand
 from leader.jobs.inventory.command_monitor import decode_commands
 from leader.jobs.inventory.crontab_versions import CrontabVersions
-from leader.jobs.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
-from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
+from leader.jobs.inventory.wire import (
+    MAX_INVENTORY_BYTES,
+    decode_inventory,
+    decode_versions,
+    encode_inventory,
+)
+from leader.model.inventory import (
+    MAX_ISSUES,
+    SCAN_SOCKET,
+    SCAN_TIMEOUT_S,
+    SCANNER_UNREACHABLE,
+    CrontabInventory,
+    CrontabScanSettings,
+    IncompleteScanReason,
+)
 
-SCAN_SOCKET = "/run/leader-scan.sock"
+SCANNER_UNITS = ("/etc/systemd/system/leader-scan.socket", "/usr/lib/systemd/system/leader-scan.socket")
+"""Where an installation with pip and a package put the unit, in systemd's order of precedence."""
 CHUNK_BYTES = 65_536
 MAX_REPLY_BYTES = 3 * MAX_INVENTORY_BYTES
 """The reply has the inventory and the versions of the files."""
@@ -46,14 +62,37 @@ async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
         OSError: the scanner could not start, failed or timed out.
     """
     # The packaged scanner has another user, so it would ignore the crontab of `leader cron`.
-    if root == Path("/") and os.geteuid() != 0 and not has_scheduler_file(request.socket):
-        with socket.socket(socket.AF_UNIX) as connection:
-            connection.setblocking(False)
+    if root != Path("/") or os.geteuid() == 0 or has_scheduler_file(request.socket):
+        return await _scan_in_child(root, request)
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.setblocking(False)
+        error_number = connection.connect_ex(SCAN_SOCKET)
+        if not error_number:
             try:
-                if connection.connect_ex(SCAN_SOCKET) == 0:
-                    return await _exchange(connection, request)
+                return await _exchange(connection, request)
             except OSError:
                 log.warning("leader-scan@.service failed: the agent scans only the crontabs that it can read")
+    result = await _scan_in_child(root, request)
+    # The socket refuses all users but the package's, so another user's agent never had the scanner.
+    return _with_scanner_error(result) if error_number != errno.EACCES and _expects_scanner() else result
+
+
+def _expects_scanner() -> bool:
+    """Return whether this agent is a service, and the scanner's unit is installed and not masked."""
+    unit = next(filter(os.path.exists, SCANNER_UNITS), None)
+    return is_systemd_service() and unit is not None and Path(unit).is_file()
+
+
+def _with_scanner_error(result: CrontabScanResult) -> CrontabScanResult:
+    """Add the unreachable scanner to the errors of a scan, unless the agent could read all files itself."""
+    errors = result.inventory.scan_errors
+    if all(error.code != IncompleteScanReason.UNREADABLE for error in errors):
+        return result
+    inventory = replace(result.inventory, scan_errors=(SCANNER_UNREACHABLE, *errors)[:MAX_ISSUES])
+    return replace(result, inventory=inventory, text=encode_inventory(inventory))
+
+
+async def _scan_in_child(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
     connection, child_end = socket.socketpair()
     with connection:
         connection.setblocking(False)
