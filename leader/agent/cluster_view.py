@@ -9,7 +9,7 @@ from leader.config.model import Config
 from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState
 from leader.election.rules.elector import Elector
 from leader.election.worker_group import RedisWorkerGroup
-from leader.membership.entry import FAILED_PREFIX
+from leader.membership.entry import EXITING, FAILED_PREFIX
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock
@@ -71,6 +71,12 @@ class AgentClusterView:
     def recently_seen(self) -> frozenset[str]:
         silence_ns = max(MAX_SILENCE_LEASES * self._lease_ns, MIN_SILENCE_NS)
         return self._registry.seen_since(clock.now_ns() - silence_ns) | {self._node}
+
+    def has_announced_exit(self, node: str) -> bool:
+        if registration := self._registry.nodes().get(node):
+            return EXITING in registration[1].features
+        # A deregistration is stored too. So a node without any entry was only lost with a server's data.
+        return node in self._registry.last_seen_ms_ago(clock.now_ns())
 
     def version_of(self, node: str) -> str:
         _, entry = self._registry.nodes().get(node, (0, None))

@@ -47,7 +47,7 @@ class RunTicket(NamedTuple):
     waited_ms: int = 0
     """The time from the call to the start of the command, once a wait is over."""
     has_ended: bool = False
-    """Whether the run's own node has seen it end, or has been silent for ten minutes."""
+    """Whether the run's own node has seen it end, was forgotten, or has been silent for ten minutes."""
     held_until_ms: int = 0
     """Until when a cleanly stopped agent has reserved the run, which keeps its lock and is not rerun."""
 
@@ -61,6 +61,11 @@ class RunTicket(NamedTuple):
     def is_waiting(self) -> bool:
         """Whether the command has not started. That stays true if the run has ended while it waited."""
         return self.stage in (RunStage.AWAITING_PARENTS, RunStage.QUEUED)
+
+    @property
+    def holds_named_lock(self) -> bool:
+        """Whether the run holds a `LEADER_LOCK`, as opposed to the lock of `LEADER_OVERLAP=wait`."""
+        return bool(self.lock) and ":" not in self.lock and not (self.is_waiting or self.has_ended)
 
     def is_held(self, now_ms: int) -> bool:
         """Return whether the run counts as alive, although its agent has stopped."""

@@ -61,19 +61,19 @@ MUTANTS = {
         "if rival := self._find_rival(ticket):",
         "if (rival := self._find_rival(ticket)) and rival.node == run.node:",
     ),
-    "lock_is_lost_after_one_lease": (
+    "lock_is_lost_after_three_leases": (
         ChainRule.LOCK_OVERLAP,
-        "short_partition:holding",
+        "medium_partition:holding",
         f"{WAITING}/service.py",
-        "return not self._is_silent(entry.node)",
-        "return entry.node in self._cluster.alive()",
+        "if entry.ticket.holds_named_lock and ",
+        "if False and ",
     ),
-    "redis_outage_counts_as_silence": (
+    "lock_is_lost_after_two_minutes": (
         ChainRule.LOCK_OVERLAP,
-        "redis_outage:holding",
-        f"{WAITING}/service.py",
-        " and self._silent_for_ns(node) >= self._max_absence_ns",
-        "",
+        "long_partition:holding",
+        "leader/jobs/history/maintenance.py",
+        "> LOST_NODE_TIMEOUT_NS",
+        "> 2 * MINUTE_NS",
     ),
     "stopped_agent_loses_its_lock": (
         ChainRule.LOCK_OVERLAP,
@@ -149,7 +149,7 @@ MUTANTS = {
     ),
     "rerun_does_not_wait_for_a_silent_node": (
         ChainRule.REPEATED,
-        "medium_partition:holding",
+        "medium_partition_without_a_lock:uploading",
         "leader/jobs/catch_up/service.py",
         "< RERUN_SILENCE_NS",
         "< 0",
@@ -175,7 +175,9 @@ def test_earlier_silence_does_not_excuse_a_mutant_that_repeats_a_run_too_soon(cl
     """The node is silent for 130 s before the dump begins, and for only 100 s while it runs."""
     _, _, *mutant = MUTANTS["rerun_does_not_wait_for_a_silent_node"]
     cluster.job("dump").duration_s = 200
-    cluster.start(WORKLOAD.crontab.replace("57 1 ", "59 1 "), launcher=True)
+    # With a lock, the rerun would wait for that.
+    crontab = WORKLOAD.crontab.replace("57 1 ", "59 1 ").replace("LEADER_LOCK=db", "")
+    cluster.start(crontab, launcher=True)
     checker, node = ChainChecker(cluster, WORKLOAD), cluster.followers()[0]
 
     def partition(seconds: int) -> None:

@@ -16,10 +16,10 @@ from tests.virtual.job_helpers import (
 RERUN = "LEADER_RERUN=30m"
 
 
-def start_dump(cluster, names, duration_s=20, **others):
+def start_dump(cluster, names, duration_s=20, lock="LEADER_LOCK=db", **others):
     """Start the run of 01:57, and return its program and its machine."""
     (dump,) = programs(cluster, dump=duration_s)
-    crontab = guarded_crontab(dump=(57, f"{RERUN} LEADER_LOCK=db LEADER_OVERLAP=skip"), **others)
+    crontab = guarded_crontab(dump=(57, f"{RERUN} {lock} LEADER_OVERLAP=skip"), **others)
     cluster.start(crontab, names, launcher=True)
     cluster.wait_until("01:57:05")
     return dump, cluster.leader()
@@ -35,7 +35,7 @@ def test_next_leader_repeats_a_chain_after_two_minutes_of_silence(cluster):
     """A child that is due meanwhile waits for the rerun. An interrupted one needs the setting itself."""
     needs = "LEADER_NEEDS=dump"
     dump, node = start_dump(
-        cluster, TWO_NODES, upload=(57, f"{RERUN} {needs}"), lost=(57, needs), mail=(58, needs)
+        cluster, TWO_NODES, lock="", upload=(57, f"{RERUN} {needs}"), lost=(57, needs), mail=(58, needs)
     )
     node.power_off()
     cluster.wait_until("01:59")

@@ -54,11 +54,6 @@ def test_hold_ends_in_time_for_the_reruns_deadline(cluster):
     assert backup.minutes in (["01:57", "02:01"], ["01:57", "02:02"])
 
 
-def crash(_cluster, holder):
-    """Kill the agent."""
-    holder.agent.kill()
-
-
 def shut_down(_cluster, holder):
     """Stop the agent while the command is still running, and then power off."""
     holder.shut_down()
@@ -79,22 +74,23 @@ def stop_after_the_guard_died(cluster, holder):
     holder.stop_agent()
 
 
-def restart_and_crash(cluster, holder):
-    """Power off soon after the agent has returned."""
-    holder.restart_agent()
-    cluster.wait(seconds=5)
-    holder.power_off()
-
-
-@pytest.mark.parametrize(
-    "end", [crash, shut_down, stop_and_forget, stop_after_the_guard_died, restart_and_crash]
-)
+@pytest.mark.parametrize("end", [shut_down, stop_and_forget, stop_after_the_guard_died])
 def test_nothing_is_held_for_a_node_that_is_gone(cluster, end):
     """The lock is free after three leases, and the rerun starts with the launcher after two minutes."""
     holder, backup, vacuum = start_backup(cluster)
     end(cluster, holder)
     cluster.wait_until("01:58:35")
     assert vacuum.starts
+    cluster.wait_until("02:01:05")
+    assert len(backup.starts) == 2
+
+
+def test_agents_return_ends_the_hold_of_a_rerun(cluster):
+    """After a later crash, the rerun of a job without a lock starts after the usual two minutes."""
+    holder, backup, _ = start_backup(cluster, "LEADER_RERUN=30m")
+    holder.restart_agent()
+    cluster.wait(seconds=5)
+    holder.power_off()
     cluster.wait_until("02:01:05")
     assert len(backup.starts) == 2
 

@@ -128,6 +128,26 @@ def test_outage_of_all_servers_frees_no_lock(cluster):
     assert 0 <= delay_s(dump, index) < 1
 
 
+def test_outage_of_all_servers_does_not_end_an_overlap_wait(cluster):
+    """Unlike a named lock, this wait ends after three leases of silence, but the outage does not count."""
+    (sync,) = programs(cluster, sync=150)
+    cluster.start(guarded_crontab(sync=("56,57", "LEADER_OVERLAP=wait")), TWO_NODES)
+    cluster.wait_until("01:56:10")
+    holder = cluster.leader()
+    holder.output_of("leader step-down")
+    cluster.wait_until("01:57:05")
+    waiter = cluster.leader()
+    for node in (holder, waiter):
+        node.cut_links()
+    cluster.wait_until("01:58")
+    waiter.repair_links()
+    cluster.wait(seconds=6)
+    holder.repair_links()
+    cluster.wait_until("01:58:40")
+    first, second = sync.starts
+    assert second.at_ms >= first.process.ended_ms
+
+
 def test_lock_and_wait_survive_restarts_of_both_agents(cluster):
     """The guards reconnect."""
     _, dump, index = start_holder_and_waiter(cluster, duration_s=110)
@@ -136,17 +156,6 @@ def test_lock_and_wait_survive_restarts_of_both_agents(cluster):
         node.start_agent()
     cluster.wait_until("01:58")
     assert 0 <= delay_s(dump, index) < 1
-
-
-@pytest.mark.parametrize("reboots", [False, True])
-def test_lock_of_a_crashed_machine_is_freed(cluster, reboots):
-    """Either the machine stays silent, or its new agent finds no guard."""
-    holder, _, index = start_holder_and_waiter(cluster)
-    holder.power_off()
-    if reboots:
-        holder.boot()
-    cluster.wait_until("01:57:50")
-    assert len(index.starts) == 1
 
 
 def test_free_lock_is_not_taken_without_a_majority(cluster):

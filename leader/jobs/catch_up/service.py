@@ -243,6 +243,9 @@ class CatchUpService:
         doubt = f"it may still {'start' if ticket.is_waiting else 'be running'} on {node}"
         if ticket.is_held(clock.wall_ms()) and clock.wall_ms() < run.deadline_ms - HOLD_MARGIN_MS:
             return f"{doubt}, whose agent was stopped"
+        # Its lock is still taken. A rerun could only wait for it, and the run may yet end by itself.
+        if ticket.holds_named_lock and not self._cluster.has_announced_exit(node):
+            return doubt
         if not ticket.has_ended and self._jobs.runs.silent_for_ns(node) < RERUN_SILENCE_NS:
             return doubt
         # An exit code means that a signal ended the run. Its machine must not take the only rerun down too.

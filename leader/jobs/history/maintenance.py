@@ -14,7 +14,7 @@ from leader.model.runs import JobKey, RunRecord, RunState
 ABANDON_TIMEOUT_NS = 5 * SECOND_NS
 """How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""
 LOST_NODE_TIMEOUT_NS = 10 * MINUTE_NS
-"""How long a silent node's tickets stay open. They are pinned, and a restarted agent waits for them."""
+"""How long a silent node's tickets stay open, and so for how long it keeps a `LEADER_LOCK`."""
 PROTECTION_INTERVAL_NS = 10 * MINUTE_NS
 
 

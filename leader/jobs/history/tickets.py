@@ -103,6 +103,9 @@ class RunTicketStore:
             other = self._history_of(entry.key).find(entry.ticket.nonce)
             if other and other.state == RunState.RUNNING:
                 return ticket._replace(blocker=entry.key[0])
+            # A run on a silent node shows as interrupted, but may still hold the lock.
+            if other and other.state == RunState.INTERRUPTED and entry.ticket.holds_named_lock:
+                ticket = ticket._replace(blocker=entry.key[0])
         return ticket
 
     def queue(self, lock: str) -> list[LockQueueEntry]:
@@ -121,12 +124,6 @@ class RunTicketStore:
         name = _record_name((run.job, run.election), run.node)
         if name in self._open:
             self._table.amend(name, tuple(ticket._replace(has_ended=True) for ticket in self._table[name]))
-
-    def end_holds(self, node: str) -> None:
-        """Clear the reservations of a node that will not return. Any later write of that node prevails."""
-        for name, tickets in tuple(self._open.items()):
-            if name.endswith(f":{node}") and any(ticket.held_until_ms for ticket in tickets):
-                self._table.amend(name, tuple(each._replace(held_until_ms=0) for each in self._table[name]))
 
     # This node's runs.
 

@@ -1,10 +1,10 @@
 """The reservation that a stopping agent leaves on the locks and reruns of its running commands.
 
-A silent node loses its locks after a few leases, because it has probably crashed. But an agent that is
-stopped cleanly knows that its commands continue. If node a's agent is stopped at 2:10 during a backup, node b
-must neither take the backup's lock nor repeat the run. So the agent writes a reservation until 2:20 into the
-run's ticket, and the other nodes wait that long for the agent's return. `HOLD_MS`, `held_until_ms` and the
-functions below refer to this reservation.
+A stopping agent deregisters, and its node then loses its locks after a few leases. But its commands may
+continue. If node a's agent is stopped at 2:10 during a backup, node b must neither take the backup's lock nor
+repeat the run. So the agent writes a reservation until 2:20 into the run's ticket, and the other nodes wait
+that long for the agent's return. `HOLD_MS`, `held_until_ms` and the functions below refer to this
+reservation.
 
 The agent reserves nothing if its machine seems to be shutting down. In a shutdown, too, the agent stops
 first, but the commands are killed soon afterwards. Their locks and reruns would then wait for nothing.
@@ -53,7 +53,9 @@ def _needs_hold(history: JobHistoryStore, run: RunRecord) -> bool:
     return bool(ticket.rerun_ms or (ticket.lock and not ticket.is_waiting))
 
 
-def end_holds_of_forgotten_node(history: JobHistoryStore, event: AgentEvent) -> None:
+def end_tickets_of_forgotten_node(history: JobHistoryStore, event: AgentEvent) -> None:
     """Handle an event of this agent. `leader forget` says that a node is gone, with all its commands."""
     if event["event"] == "forgotten":
-        history.tickets.end_holds(str(event["dropped"]))
+        for run in history.tickets.open_runs():
+            if run.node == event["dropped"]:
+                history.tickets.end_for_lost_node(run)

@@ -10,7 +10,8 @@ other's ticket there, so they cannot both start. If each sees the other, both ru
 the earlier call is first.
 
 A lock is thus a ticket that its node has not ended. It is not a lease: nothing stops the command of a silent
-node, just as with `LEADER_OVERLAP=skip`. `jobs/waiting/run_holds.py` extends it when an agent stops cleanly.
+node. So such a node keeps a `LEADER_LOCK` until it returns, or until the others end its tickets after ten
+minutes (`jobs/history/maintenance.py`). `jobs/waiting/run_holds.py` does the same for a stopped agent.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ from leader.jobs.history.run_control import JobRunControl
 from leader.jobs.history.store import JobHistoryStore
 from leader.jobs.history.tickets import MAX_OPEN_TICKETS, TICKET_SCHEMA, LockQueueEntry
 from leader.jobs.waiting.parents import LateRunForecaster, ParentWait
-from leader.jobs.waiting.rules import REPLACED, Obstacle, find_cancellation
+from leader.jobs.waiting.rules import REPLACED, RERUN_EXPIRED, Obstacle, find_cancellation, is_expired_rerun
 from leader.membership.entry import RUN_TICKETS
 from leader.model.job_history import JobHistoryEntry
 from leader.model.run_details import RunStage, RunTicket
@@ -39,7 +40,7 @@ from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 
 ABSENCE_LEASES = 2
-"""How long a node must be absent to lose its locks. It becomes absent after one lease of silence."""
+"""How long a node must be absent to count as silent. It becomes absent a lease after its last heartbeat."""
 RECHECK_INTERVAL_S = 2
 POLL_TIMEOUT_NS = 30 * SECOND_NS
 """How long a guard may fail to ask, as after Ctrl-Z, before later runs pass it."""
@@ -235,6 +236,8 @@ class RunTurnService:
         if rival := self._find_rival(ticket):
             if rival.ticket.nonce in request.enclosing_runs:
                 return NESTED
+            if is_expired_rerun(self._history.get(request.key), run, ticket, clock.wall_ms()):
+                return RERUN_EXPIRED
             return Obstacle(f"waiting for {rival.key[0]} on {rival.node}")
         # The job's previous run may have started before its line got the lock, or on an older agent.
         for other in self._history.get(request.key).running:
@@ -274,6 +277,14 @@ class RunTurnService:
         ):
             return False
         if entry.ticket.is_held(clock.wall_ms()) and not entry.ticket.is_waiting:
+            return True
+        # Node a is cut off at 2:10 during a dump with `LEADER_LOCK=db`. To node b that looks like a crash,
+        # but the dump continues, so b's reindexing must wait. There are three exceptions:
+        # - A node that has deregistered has said by its reservation, above, whether its commands continue.
+        # - A stopping replica that falls silent was killed at its stop timeout, together with its commands.
+        # - `LEADER_OVERLAP=wait` is treated like `skip`. Only one run of a job waits, so a job that runs
+        #   every minute would lose nine runs after each crash.
+        if entry.ticket.holds_named_lock and not self._cluster.has_announced_exit(entry.node):
             return True
         return not self._is_silent(entry.node)
 

@@ -16,7 +16,7 @@ from enum import StrEnum
 from itertools import combinations, product
 from typing import NamedTuple
 
-from leader.base.durations import MINUTE_MS, SECOND_MS
+from leader.base.durations import MINUTE_MS
 from tests.virtual.accidents.calls import guard_calls
 from tests.virtual.accidents.chain_workload import (
     LOCK_HOLDERS,
@@ -27,9 +27,7 @@ from tests.virtual.accidents.chain_workload import (
 from tests.virtual.accidents.notifications import AlarmLog
 from tests.virtual.harness.shell import Start
 
-LEASE_MS = 10 * SECOND_MS
-LOCK_SILENCE_MS = 3 * LEASE_MS - LEASE_MS // 3
-"""The three leases count from the last heartbeat, which can be a third of a lease before the accident."""
+LOCK_SILENCE_MS = 10 * MINUTE_MS
 RERUN_SILENCE_MS = 2 * MINUTE_MS
 MAX_UNREPORTED_WAIT_MS = SLOW_AFTER_MS + 2 * MINUTE_MS
 """An alert waits a minute for others, and may have to wait for a new leader."""

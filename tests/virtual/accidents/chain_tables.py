@@ -16,9 +16,12 @@ STRIKE_TIMES = {
     "holding": "01:57:45",  # `dump` runs, and the next leader claims `index`: the lock must work across nodes
     "queued": "01:58:10",  # `index` waits on the node of `dump`
     "releasing": "01:58:40.9",  # `dump` is about to succeed
+    "uploading": "01:58:45",  # `upload` runs, which has no lock
 }
 SHORT_S, MEDIUM_S, LONG_S = 22, 100, 210
-"""An outage that moves the leadership, one that also frees the lock, and one that also allows a rerun."""
+"""An outage that moves the leadership, one that also interrupts the runs, and one that allows a rerun."""
+LOST_S = 690
+"""An outage that also frees the lock, and allows the rerun of its holder."""
 HANG_S = 380
 NOT_REPEATED = ("notify", "billing")
 CHAIN = ("dump", "upload", "notify")
@@ -56,11 +59,11 @@ def chain_row(*timings: str, **fields):
 # Machines that go down.
 
 
-@chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=5)
+@chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=6)
 def killed_leader(_cluster, leader):
-    """It stays off until the jobs have come to rest."""
+    """It stays off until the jobs have come to rest. `index` is slow while it waits for the lock."""
     leader.power_off()
-    yield LONG_S
+    yield LOST_S
 
 
 @chain_row("holding", "queued", lost=NOT_REPEATED, max_notifications=2)
@@ -157,22 +160,34 @@ def short_partition(_cluster, leader):
     return _partition(leader, SHORT_S)
 
 
-@chain_row("holding", dump_s=260, limits=(ChainLimit.LOST_LOCK,), max_notifications=6)
+@chain_row("holding", dump_s=260, max_notifications=6)
 def medium_partition(_cluster, leader):
-    """It loses its lock, and has it again when `index` is next due."""
+    """Its dump is reported as interrupted, but keeps the lock."""
     return _partition(leader, MEDIUM_S)
 
 
-@chain_row("holding", "queued", dump_s=300, limits=tuple(ChainLimit), max_notifications=6)
+@chain_row("holding", "queued", dump_s=300, max_notifications=6)
 def long_partition(_cluster, leader):
-    """The dump gets a second copy. The runs that were only waiting must not start twice."""
+    """The dump keeps its lock, and is not repeated. The runs that were only waiting must not start twice."""
+    return _partition(leader, LONG_S)
+
+
+@chain_row("uploading", max_notifications=6)
+def medium_partition_without_a_lock(_cluster, leader):
+    """The result of `upload` arrives in time to prevent its rerun."""
+    return _partition(leader, MEDIUM_S)
+
+
+@chain_row("uploading", limits=(ChainLimit.SECOND_COPY,), max_notifications=6)
+def long_partition_without_a_lock(_cluster, leader):
+    """`upload` gets a second copy."""
     return _partition(leader, LONG_S)
 
 
 @chain_row("queued", dump_s=850, limits=tuple(ChainLimit), max_notifications=7)
 def return_of_a_lost_holder(_cluster, leader):
     """The others end its tickets after ten minutes. Its dump outlasts that, and must regain the lock."""
-    return _partition(leader, 690)
+    return _partition(leader, LOST_S)
 
 
 @chain_row("holding", "releasing")
@@ -181,7 +196,7 @@ def briefly_frozen_agent(_cluster, leader):
     return _freeze([leader.agent], SHORT_S)
 
 
-@chain_row("queued", limits=tuple(ChainLimit), max_notifications=4)
+@chain_row("queued", max_notifications=4)
 def frozen_leader(_cluster, leader):
     """Its agent, guards and commands all stand still. Cron is restarted, as the manual says."""
     leader.cron.stop()
@@ -210,7 +225,7 @@ def restarted_agents(cluster, leader):
 
 @chain_row("holding", "queued", dump_s=400, max_notifications=6)
 def stopped_holder(_cluster, leader):
-    """Its agent is stopped for longer than a lock and a rerun wait for a crashed one."""
+    """Its agent is stopped for longer than the lock and the rerun of a machine that was shut down wait."""
     leader.stop_agent()
     yield LONG_S
     leader.start_agent()
