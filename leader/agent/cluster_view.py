@@ -6,8 +6,9 @@ from leader.agent.features import AgentFeatures
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS
 from leader.config.model import Config
-from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState
+from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState, run_id_of
 from leader.election.rules.elector import Elector
+from leader.election.rules.events import Instant
 from leader.election.worker_group import RedisWorkerGroup
 from leader.membership.entry import EXITING, FAILED_PREFIX
 from leader.membership.registry import NodeRegistry
@@ -53,13 +54,24 @@ class AgentClusterView:
     def responding(self) -> frozenset[str]:
         return self._servers.responding()
 
-    def recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion]]:
-        return frozenset(
-            (tracker.name, tracker.record.version)
-            for elector in self._electors.values()
-            for tracker in elector.election_state.trackers.values()
-            if tracker.record is not None and tracker.record.state is LeaseState.FRESH
-        )
+    def recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion | str]]:
+        recreated: set[tuple[str, LeaseRecordVersion | str]] = set()
+        for elector in self._electors.values():
+            trackers = elector.election_state.trackers
+            for name, tracker in trackers.items():
+                if tracker.record is not None and tracker.record.state is LeaseState.FRESH:
+                    recreated.add((name, tracker.record.version))
+                if tracker.record is not None and len(trackers) == 1:
+                    recreated.add((name, tracker.server))
+        return frozenset(recreated)
+
+    def single_server_records(self) -> Mapping[str, tuple[LeaseRecord, Instant]]:
+        records = {}
+        for election, elector in self._electors.items():
+            tracker, *others = elector.election_state.trackers.values()
+            if tracker.record is not None and not others:
+                records[election] = tracker.record, tracker.unchanged_since
+        return records
 
     # The nodes.
 
@@ -71,6 +83,11 @@ class AgentClusterView:
     def recently_seen(self) -> frozenset[str]:
         silence_ns = max(MAX_SILENCE_LEASES * self._lease_ns, MIN_SILENCE_NS)
         return self._registry.seen_since(clock.now_ns() - silence_ns) | {self._node}
+
+    def registered_at(self, node: str, run_id: str) -> Instant | None:
+        # The time alone would not do: a promoted replica has the old entries, and its clock may be behind.
+        at, entry = self._registry.nodes().get(node, (0, None))
+        return at if entry and run_id in map(run_id_of, entry.processes.values()) else None
 
     def has_announced_exit(self, node: str) -> bool:
         if registration := self._registry.nodes().get(node):

@@ -38,24 +38,23 @@ def test_failover_without_a_partition_loses_and_doubles_no_run(site, fault, lock
     assert (result.two_leaders_s, result.alerts) == (0, [])
 
 
-def test_partition_with_current_dns_has_one_leader_and_reports_the_doubled_run(site):
-    """The old leader starts the run before the name moves, while the other node's call still waits."""
+def test_partition_with_current_dns_has_one_leader_and_doubles_no_run(site):
+    """The old leader starts the run before the name moves. The other node's call waits for it in vain."""
     result = run_trial(site, faults.partition_with_current_dns, DURATION_S, BEFORE_RUN_S)
-    assert result.starts == {SHORT_JOB: [2, 1], LONG_JOB: [2, 1], LOCKED_JOB: [1, 1]}
-    assert result.two_leaders_s == 0
-    assert result.reported_jobs == sorted(GUARDED_JOBS)
+    assert result.starts == {SHORT_JOB: [1, 1], LONG_JOB: [1, 1], LOCKED_JOB: [1, 1]}
+    assert (result.two_leaders_s, result.reported_jobs) == (0, [])
 
 
 def test_partition_with_stale_dns_has_two_leaders_and_reports_each_job_once(site):
-    """Two runs of each job are doubled. The report names both nodes, and a command that lists the runs."""
+    """The second run is doubled. The report names both nodes, and a command that lists the runs."""
     duration_s = DURATION_S + 60
     result = run_trial(site, faults.partition_with_stale_dns, duration_s, BEFORE_RUN_S)
-    assert result.starts == {SHORT_JOB: [2, 2, 1], LONG_JOB: [2, 2, 1], LOCKED_JOB: [1, 2, 1]}
+    assert result.starts == {SHORT_JOB: [1, 2, 1], LONG_JOB: [1, 2, 1], LOCKED_JOB: [1, 2, 1]}
     assert 60 < result.two_leaders_s < duration_s - faults.FAILOVER_S - LEASE_S / 10
     assert result.reported_jobs == sorted(GUARDED_JOBS)
     (line,) = (line for line in result.alerts if line.startswith("report started twice, on a and on b at 2"))
     listed = site.b.run(*line.rpartition(": leader ")[2].split()).output
-    assert listed.count(" done ") == 5, listed
+    assert listed.count(" done ") == 4, listed
 
 
 def test_two_leaders_end_within_the_delay_of_dns_minus_a_tenth_of_the_lease(site):

@@ -1,8 +1,10 @@
 """The queries about leadership, Redis servers and live nodes that claims need from the rest of the agent."""
 
+from collections.abc import Mapping
 from typing import Protocol
 
-from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion
+from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion
+from leader.election.rules.events import Instant
 
 
 class ClaimClusterView(Protocol):
@@ -14,8 +16,18 @@ class ClaimClusterView(Protocol):
     def responding(self) -> frozenset[str]:
         """Return the names of the Redis servers that respond."""
 
-    def recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion]]:
-        """Return the servers that have lost their data, each with the version of its fresh lease record."""
+    def recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion | str]]:
+        """Return the servers that have lost their data, each with the version of its fresh lease record.
+
+        A cluster's only server is also listed with its run ID. A node that reaches it late after a failover
+        finds no fresh record any more.
+        """
+
+    def single_server_records(self) -> Mapping[str, tuple[LeaseRecord, Instant]]:
+        """Return each election's lease record and since when it is unchanged, or nothing in a quorum."""
+
+    def registered_at(self, node: str, run_id: str) -> Instant | None:
+        """Return when a node last registered, if it then said that it reaches the server with this run ID."""
 
     def alive(self) -> frozenset[str]:
         """Return this node, and the registered nodes that were seen within the last lease."""

@@ -37,8 +37,8 @@ MergeRuns = Callable[[str, RunsByServer, Collection[str]], None]
 """Gets a job, its stored runs, and the servers that were not read because the job is unchanged there."""
 Changes = Mapping[str, Mapping[str, int]]
 """For each server, the new version of each job that must be read from it."""
-RecreatedRecords = frozenset[tuple[str, LeaseRecordVersion]]
-"""The servers that lost their data, with the version of each recreated lease record."""
+RecreatedRecords = frozenset[tuple[str, LeaseRecordVersion | str]]
+"""The servers that may have lost data, each with a recreated lease record's version or with its run ID."""
 
 
 class RunCacheRefreshSchedule:

@@ -8,7 +8,9 @@ import os
 import shlex
 import shutil
 import signal
+import socket
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -57,6 +59,8 @@ class Machine:
         self._booted_ns = self.loop.now_ns - INITIAL_UPTIME_NS
         self._clock_offset_ns = 0
         self._cut_servers: set[RedisServer] = set()
+        self.routes: dict[tuple[str, int], RedisServer] = {}
+        """The addresses that lead this machine to another server than the usual one."""
         for directory in (SYSTEM_DIRECTORY, SPOOL_DIRECTORY, "run", "var/lib"):
             (self.root / directory).mkdir(parents=True)
         self._set_times(self.root / SPOOL_DIRECTORY, at_ns=self.wall_ns() - INSTALLATION_AGE_NS)
@@ -247,6 +251,13 @@ class Machine:
     def repair_links(self) -> None:
         self._cut_servers.clear()
         self.cluster.apply_link_changes()
+
+    def redirect(self, old: RedisServer, new: RedisServer) -> None:
+        """Let the address of `old` lead to `new`, and close the connections to `old`, as in a failover."""
+        self.routes[old.address] = new
+        for sock in [sock for process in self.processes for sock in process.sockets if sock.server is old]:
+            with suppress(OSError):
+                sock.shutdown(socket.SHUT_RDWR)
 
     def power_off(self) -> None:
         """Kill all processes and the machine's Redis server, which loses its data."""

@@ -145,7 +145,7 @@ class VirtualSocket(real_socket):
     async def connect_to_server(self, address: tuple[str, int]) -> None:
         """Connect to the Unix socket of the server that has this address."""
         servers = {server.address: server for server in self._process.machine.cluster.servers}
-        self.server = servers.get(address)
+        self.server = (servers | self._process.machine.routes).get(address)
         while self.is_cut:  # noqa: ASYNC110 - as the kernel does
             await asyncio.sleep(1)
         with real_socket(socket.AF_UNIX) as connection:
