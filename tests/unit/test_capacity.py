@@ -21,6 +21,7 @@ from leader.http_server.limits import TCP_LIMITS, HttpServerLimits
 from leader.jobs.claims.run_reports import MAX_PENDING_REPORTS
 from leader.jobs.claims.runs import CLAIM_TABLE_LIMIT
 from leader.jobs.claims.wire import decode_digests
+from leader.jobs.history.disable_carry_over import DISABLED_LINE_SCHEMA
 from leader.jobs.history.durations import COMMAND_DURATION_SCHEMA
 from leader.jobs.history.records import (
     DISABLE_SCHEMA,
@@ -55,6 +56,7 @@ UNUSED_TABLES = {"is-leader-checks": 1000, "is-leader-lines": 20}
 JOB_SCHEMAS = (
     HISTORY_SCHEMA,
     DISABLE_SCHEMA,
+    DISABLED_LINE_SCHEMA,
     OUTPUT_SCHEMA,
     OUTPUT_DELETION_SCHEMA,
     REMOVAL_SCHEMA,

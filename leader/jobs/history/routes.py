@@ -233,8 +233,9 @@ async def _disable(
 async def _enable(
     service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
+    changed = any(map(service.is_disabled, jobs))
     warning = await service.enable(jobs, peer)
-    return _change_result(service, jobs, warning, changed=any(job.disabled for job in jobs))
+    return _change_result(service, jobs, warning, changed=changed)
 
 
 async def _clear(

@@ -227,8 +227,14 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
     history = history_in_memory()
     jobs = make_coordinator(history=history)
     heartbeats = RedisHeartbeatSchedule(0, HEARTBEAT_NS)
+    carry_over = SimpleNamespace(run=lambda *_: asyncio.Event().wait())
     upkeep = JobHistoryUpkeep(
-        node="a", history=history, runs=jobs.runs, cluster=LEADING_CLUSTER, heartbeats=heartbeats
+        node="a",
+        history=history,
+        runs=jobs.runs,
+        carry_over=carry_over,
+        cluster=LEADING_CLUSTER,
+        heartbeats=heartbeats,
     )
     display = RecentRunDisplay(history, LEADING_CLUSTER)
     jobs.runs.run_listeners.append(display.on_runs)

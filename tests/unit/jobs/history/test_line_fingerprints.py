@@ -1,0 +1,74 @@
+"""Which edits of a crontab keep the fingerprint of a job with a generated name."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.jobs.history.disable_carry_over import DISABLED_LINE_SCHEMA, line_fingerprints
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.model.schedule import Schedule
+
+OLD = GuardedCrontabLine("php-aaaaaaaaaa", file="/etc/cron.d/app", number=2)
+NEW = replace(OLD, job="php-bbbbbbbbbb", number=5)
+SIMILAR, EDITED_SIMILAR = replace(OLD, job="php-cccccccccc"), replace(OLD, job="php-dddddddddd")
+UNRELATED = replace(OLD, job="rsync-eeeeeeeeee")
+
+
+def replacements(before: list[GuardedCrontabLine], after: list[GuardedCrontabLine]) -> list[str]:
+    """Return the jobs that have the fingerprint of `OLD` after an edit."""
+    old = line_fingerprints(CrontabInventory(tuple(before)))[OLD.job_key]
+    return [
+        job for (job, _), each in line_fingerprints(CrontabInventory(tuple(after))).items() if each == old
+    ]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ([OLD], [NEW]),
+        ([OLD], [UNRELATED, NEW]),
+        ([OLD, SIMILAR], [SIMILAR, NEW]),
+        ([OLD], [replace(NEW, guard=CronGuardCommand.IS_LEADER, is_claiming=True)]),
+    ],
+)
+def test_edited_command_keeps_the_fingerprint(before, after) -> None:
+    """The line may move within its file, or get another guard."""
+    assert replacements(before, after) == [NEW.job]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"file": "/etc/cron.d/other"},
+        {"user": "app"},
+        {"schedule": Schedule("0 * * * *", minutes=1)},
+        {"job": "python-bbbbbbbbbb"},
+        {"election": "reports"},
+        {"command_digest": 7},
+        {"guard": CronGuardCommand.IS_LEADER},
+    ],
+    ids=["file", "user", "schedule", "program", "election", "named", "only asks"],
+)
+def test_line_that_differs_in_more_than_its_arguments_is_no_replacement(change) -> None:
+    """A chosen name may look generated."""
+    assert replacements([OLD], [replace(NEW, **change)]) == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ([OLD, SIMILAR], [SIMILAR]),
+        ([OLD, SIMILAR], [EDITED_SIMILAR]),
+        ([OLD, SIMILAR], [NEW, EDITED_SIMILAR]),
+        ([OLD], [NEW, SIMILAR]),
+    ],
+)
+def test_ambiguous_edit_has_no_replacement(before, after) -> None:
+    """A wrong guess would stop another job."""
+    assert replacements(before, after) == []
+
+
+def test_stored_fingerprint_matches_the_same_lines() -> None:
+    """The algorithm is a stored format. A newer release may append fields to the record."""
+    stored = DISABLED_LINE_SCHEMA.decode([1_768_355_770_000, "10cae0760486d373577a063b0718c332c", "unknown"])
+    assert line_fingerprints(CrontabInventory((NEW, SIMILAR)))[NEW.job_key] == stored.fingerprint
