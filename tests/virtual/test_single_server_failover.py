@@ -66,8 +66,12 @@ def test_run_that_the_former_leader_started_in_a_split_is_not_repeated(cluster, 
 
 @pytest.mark.parametrize("second", range(18, 31, 2))
 def test_former_leader_that_returns_during_the_call_restores_its_start_first(cluster, second):
-    """The new leader could otherwise claim between that node's registration and its first sync."""
-    leader, followers, _ = start(cluster)
+    """The new leader could otherwise claim between that node's registration and its first sync.
+
+    A new subscription would start that sync too, but it may come later. Here the server refuses it.
+    """
+    leader, followers, new = start(cluster)
+    new.execute("ACL", "SETUSER", "default", "-subscribe")
     split(cluster, leader, followers)
     move_name(cluster, leader)
     cluster.wait_until(f"02:00:{second}")
