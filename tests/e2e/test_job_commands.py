@@ -156,7 +156,7 @@ def test_manual_run_that_exits_130_without_ctrl_c_is_a_failure(leader: Node) -> 
 def test_disabled_job_can_be_run_manually(leader: Node) -> None:
     """Its escape sequences do not reach the terminal."""
     disabled = leader.run("job", "disable", GENERATED, "--for", "1h", "--reason", "Umzug für 🙂")
-    assert f"LEADER_JOB={GENERATED}" in disabled.stderr
+    assert (disabled.code, disabled.stderr) == (0, "")
     assert status_of(leader, GENERATED)["disabled"]["reason"] == "Umzug für 🙂"
     assert "\\x1b[2J\\xff\\x1b[" in on_terminal(leader, "job", "run", GENERATED)
     assert "is enabled" in leader.run("job", "enable", GENERATED).output

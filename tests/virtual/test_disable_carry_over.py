@@ -164,3 +164,13 @@ def test_similar_line_runs_on_when_the_disabled_one_is_edited_or_removed(cluster
         cluster.write_crontab(text + similar)
         cluster.wait(minutes=1)
     assert runs(cluster) == ["01:57 similar", "01:58 similar", "01:59 similar"]
+
+
+def test_job_that_was_given_its_generated_name_passes_no_disable_on(cluster):
+    """The similar line that is added later replaces nothing."""
+    cluster.start(ONCE.format(1), ONE_NODE)
+    named = ONCE.format(1).replace("purge", f"LEADER_JOB={disable(cluster)} purge")
+    for text in (named, named + "* * * * * root purge similar\n"):
+        cluster.write_crontab(text)
+        cluster.wait(minutes=1)
+    assert runs(cluster) == ["01:58 similar"]

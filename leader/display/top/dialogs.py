@@ -53,8 +53,6 @@ def job_prompt(job: JobStatusPresenter, action: str) -> str:
         "enable": f"Enable {name}? It runs again at its next scheduled time.",
         "clear": f"Clear the alert of {name}? Its next failure alerts again.",
     }
-    if any(line.guard == "leader-once" for line in job.status.lines):
-        prompts["disable"] += " Without LEADER_JOB, editing its line renames the job, and it runs again."
     return printable(prompts[action])
 
 

@@ -50,15 +50,6 @@ class LocalJobCrontabLine:
     scheduler: SchedulerCrontab | None = None
 
 
-def job_line_text(job: JobStatus, node: str) -> str:
-    """Return the first crontab line that runs `job` on this node, for display; "" if none is readable."""
-    for file in dict.fromkeys(line.file for line in job.lines if node in line.nodes):
-        with contextlib.suppress(Refused):
-            for local in read_job_lines(file, job):
-                return printable(local.line.entry.line.strip().replace("\t", " "))
-    return ""
-
-
 def output_redirections(job: JobStatus) -> list[str] | None:
     """Return the files and programs to which a job's lines send output, or None if no line is readable."""
     scripts = []

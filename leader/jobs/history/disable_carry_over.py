@@ -134,8 +134,7 @@ class DisableCarryOver:
         """Return whether a job's call must wait, because the job may be about to inherit a disable."""
         if not (self._disabled and looks_generated(key[0])):
             return False
-        own = self._cluster.inventories().get(self._node)
-        if own and own.job_lines(*key):
+        if self._has_own_line(key):
             return key in self._replacements()
         # A line that is edited at 1:59:59 is called at 2:00, before a scan has found it.
         return waited_ns < MAX_SCAN_DELAY_MS * MILLISECOND_NS and any(
@@ -151,6 +150,10 @@ class DisableCarryOver:
         """Return a disabled job's recorded fingerprint, or None if there is no record for this disable."""
         line = self._lines.get(record_key(key))
         return line.fingerprint if line and line.since_ms == self._disabled[key].since_ms else None
+
+    def _has_own_line(self, key: JobKey) -> bool:
+        own = self._cluster.inventories().get(self._node)
+        return own is not None and bool(own.job_lines(*key))
 
     def _own_fingerprints(self) -> Mapping[JobKey, str]:
         own = self._cluster.inventories().get(self._node)
@@ -180,8 +183,9 @@ class DisableCarryOver:
         """Share the fingerprint of a job's line, if the job is disabled and has a generated name."""
         if (disable := self._disabled.get(key)) is None:
             return
-        if fingerprint := self._own_fingerprints().get(key):
-            line = DisabledLine(disable.since_ms, fingerprint)
+        if self._has_own_line(key):
+            # The line has no fingerprint once it gets this name as its `LEADER_JOB`.
+            line = DisabledLine(disable.since_ms, self._own_fingerprints().get(key, ""))
             if self._recorded.get(key) != line:
                 self._recorded[key] = line
                 self._lines.put(record_key(key), line)
@@ -243,7 +247,7 @@ class DisableCarryOver:
         own = self._cluster.inventories().get(self._node)
         if own is None or own.inventory is None or not own.are_lines_reliable or own.inventory.ignored_files:
             return False
-        return key not in self._own_fingerprints() and self._inventory_with(key) is None
+        return not self._has_own_line(key) and self._inventory_with(key) is None
 
     def _inventory_with(self, key: JobKey) -> CrontabInventory | None:
         """Return the inventory of a live node that has the job, if any."""

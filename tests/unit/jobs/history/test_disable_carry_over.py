@@ -1,12 +1,20 @@
-"""Which edits of a crontab keep the fingerprint of a job with a generated name."""
+"""Which edits of a crontab keep the fingerprint of a job with a generated name, and so its disable."""
 
+import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from leader.jobs.history.disable_carry_over import DISABLED_LINE_SCHEMA, line_fingerprints
+from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
+from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.jobs.history.disable_carry_over import DISABLED_LINE_SCHEMA, DisableCarryOver, line_fingerprints
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.model.job_status import JobDisableRecord
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import Schedule
+from tests.support.fake_job_history import InMemoryRecords, history_in_memory
 
 OLD = GuardedCrontabLine("php-aaaaaaaaaa", file="/etc/cron.d/app", number=2)
 NEW = replace(OLD, job="php-bbbbbbbbbb", number=5)
@@ -72,3 +80,28 @@ def test_stored_fingerprint_matches_the_same_lines() -> None:
     """The algorithm is a stored format. A newer release may append fields to the record."""
     stored = DISABLED_LINE_SCHEMA.decode([1_768_355_770_000, "10cae0760486d373577a063b0718c332c", "unknown"])
     assert line_fingerprints(CrontabInventory((NEW, SIMILAR)))[NEW.job_key] == stored.fingerprint
+
+
+@pytest.mark.parametrize("can_sync", [True, False])
+async def test_disable_is_carried_over_only_after_a_sync(can_sync) -> None:
+    """The node may have missed an enable. Until then, the new name's calls wait."""
+    history, records, syncs = history_in_memory(), InMemoryRecords(), asyncio.Queue()
+
+    async def wait_replicated(_timeout_s: float) -> bool:
+        syncs.put_nowait(None)
+        return can_sync
+
+    records.wait_replicated, records.sync_problem = wait_replicated, ""
+    nodes = {"a": NodeCronSnapshot("a", inventory=CrontabInventory((OLD,)))}
+    cluster = SimpleNamespace(inventories=lambda: nodes, alive=nodes.keys)
+    carry_over = DisableCarryOver("a", history, records, cluster)
+    disable = JobDisableRecord(clock.wall_ms(), None, "harmful", "root", "a")
+    history.disabled_jobs.put(OLD.job_key, disable, clock.wall_ms())
+    carry_over.record_line(OLD.job_key)
+    nodes["a"] = NodeCronSnapshot("a", inventory=CrontabInventory((NEW,)))
+    task = asyncio.create_task(carry_over.run(RedisHeartbeatSchedule(0, MILLISECOND_NS), MILLISECOND_NS))
+    await syncs.get()
+    task.cancel()
+    assert history.disable_of(NEW.job_key, clock.wall_ms()) == (disable if can_sync else None)
+    assert carry_over.is_pending(NEW.job_key, 0) is not can_sync
+    assert carry_over.copies_of(OLD.job_key) == [NEW.job_key] * can_sync
