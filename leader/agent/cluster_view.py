@@ -15,15 +15,21 @@ from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock
 from leader.model.node_cron import NodeCronSnapshot
+from leader.node.namesakes import NamesakeTracker
+from leader.node.origin_monitor import OriginMonitor
 
 MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
-"""How long a job may still be running on a silent node: a crashed agent is usually restarted."""
+
+
+def max_silence_ns(lease_ns: int) -> int:
+    """Return how long a job may still be running on a silent node: a crashed agent is usually restarted."""
+    return max(MAX_SILENCE_LEASES * lease_ns, MIN_SILENCE_NS)
 
 
 class AgentClusterView:
     """Answers queries about the cluster from the agent's components, at the time of each call."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the view covers all components
         self,
         config: Config,
         electors: Mapping[str, Elector],
@@ -31,6 +37,9 @@ class AgentClusterView:
         registry: NodeRegistry,
         features: AgentFeatures,
         read_state: Callable[[], ClusterState],
+        *,
+        origin: OriginMonitor,
+        namesakes: NamesakeTracker,
     ) -> None:
         self._node = config.node.name
         self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
@@ -39,6 +48,8 @@ class AgentClusterView:
         self._registry = registry
         self._features = features
         self._read_state = read_state
+        self._origin = origin
+        self._namesakes = namesakes
 
     # The election.
 
@@ -81,8 +92,13 @@ class AgentClusterView:
         return frozenset(seen | {self._node})
 
     def recently_seen(self) -> frozenset[str]:
-        silence_ns = max(MAX_SILENCE_LEASES * self._lease_ns, MIN_SILENCE_NS)
-        return self._registry.seen_since(clock.now_ns() - silence_ns) | {self._node}
+        return self._registry.seen_since(clock.now_ns() - max_silence_ns(self._lease_ns)) | {self._node}
+
+    def is_run_of_namesake(self, nonce: str) -> bool:
+        return self._namesakes.has_run(nonce)
+
+    def was_left_to_former_cluster(self, tick_ms: int) -> bool:
+        return self._origin.was_left_to_former_cluster(tick_ms)
 
     def registered_at(self, node: str, run_id: str) -> Instant | None:
         # The time alone would not do: a promoted replica has the old entries, and its clock may be behind.

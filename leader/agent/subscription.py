@@ -22,6 +22,8 @@ async def subscribe_to_cluster(  # noqa: PLR0913 - one callback for each channel
     *,
     on_calls: Callable[[CallAnnouncement], None] = lambda _announcement: None,
     on_peer_message: MessageHandler = lambda _message: None,
+    on_namesake_message: MessageHandler = lambda _message: None,
+    on_subscribed: Callable[[], None] = lambda: None,
 ) -> None:
     """Decode the cluster's Pub/Sub messages and pass them to the callbacks, until cancelled.
 
@@ -35,5 +37,11 @@ async def subscribe_to_cluster(  # noqa: PLR0913 - one callback for each channel
         keyspace.shared_record_channel: on_shared_record,
         keyspace.calls_channel: lambda text: on_calls(decode_calls(text)),
         keyspace.node_channel(keyspace.node): on_peer_message,
+        keyspace.namesake_channel: on_namesake_message,
     }
-    await instance.subscribe(handlers, on_subscribed=lambda: on_shared_record(""))
+
+    def on_connect() -> None:
+        on_shared_record("")
+        on_subscribed()
+
+    await instance.subscribe(handlers, on_subscribed=on_connect)

@@ -9,6 +9,7 @@ from enum import StrEnum
 from leader.base.durations import format_duration
 from leader.base.plurals import format_server_share
 from leader.base.snapshot import (
+    MOVED_REASON,
     REJECTED_REASON,
     ClusterStatusView,
     ElectionRole,
@@ -52,7 +53,8 @@ def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     if view.pause:
         lines.append(time_cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
-        lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
+        fault = "cannot lead" if view.unfit.startswith(MOVED_REASON) else "fails its health check"
+        lines.append(cell(f"this node, {view.node}, {fault}: {view.unfit}", "bold yellow"))
     return [*lines, *cluster_notes(view)]
 
 

@@ -28,6 +28,8 @@ def check_cron_readiness(
     causes = "a denial by SELinux or an expired account" if is_selinux_enforcing else "an expired account"
     for entry in entries:
         for fault in cron_faults(entry.node, entry.readiness or {}):
+            if not fault.state.stops_jobs:  # a full disk is among the agent's problems
+                continue
             remedy = REMEDIES[fault.state].format(node=fault.node, causes=causes)
             if fault.blocker is not None:
                 yield DoctorFinding(

@@ -8,7 +8,13 @@ from collections.abc import Iterator
 from leader.base.capacity import MAX_JOBS
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.base.snapshot import NO_LEADER_YET, ClusterStatusView, LeadershipHistoryView, NodeView
+from leader.base.snapshot import (
+    MOVED_REASON,
+    NO_LEADER_YET,
+    ClusterStatusView,
+    LeadershipHistoryView,
+    NodeView,
+)
 from leader.config.model import Config
 from leader.doctor import DoctorFinding, FindingSeverity
 
@@ -160,7 +166,7 @@ def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
             "it cannot lead until it is resumed",
             "leader resume",
         )
-    if view.unfit:
+    if view.unfit and not view.unfit.startswith(MOVED_REASON):  # a move is among the agent's problems
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "agent-unfit",

@@ -1,4 +1,4 @@
-"""The conditions that keep this node out of elections: shutdown, pause, bad health or no watchdog."""
+"""The conditions that keep this node out of elections: shutdown, pause, a move, bad health or no watchdog."""
 
 from collections.abc import Callable, Mapping
 
@@ -7,6 +7,7 @@ from leader.election.rules.events import EligibilityChanged, LeadershipEndCause
 CAUSE_PRIORITY = (
     LeadershipEndCause.RELEASED,
     LeadershipEndCause.PAUSED,
+    LeadershipEndCause.MOVED,
     LeadershipEndCause.UNFIT,
     LeadershipEndCause.UNGUARDED,
 )
@@ -15,6 +16,7 @@ CAUSE_PRIORITY = (
 REASON_PREFIXES = {
     LeadershipEndCause.RELEASED: "",
     LeadershipEndCause.PAUSED: "paused ",
+    LeadershipEndCause.MOVED: "",
     LeadershipEndCause.UNFIT: "unfit: ",
     LeadershipEndCause.UNGUARDED: "unfit: ",
 }
@@ -40,9 +42,8 @@ class EligibilityTracker:
     @property
     def unhealthy_reason(self) -> str:
         """The reason why this node is unhealthy, or an empty string."""
-        return self._reasons.get(
-            LeadershipEndCause.UNFIT, self._reasons.get(LeadershipEndCause.UNGUARDED, "")
-        )
+        causes = LeadershipEndCause.MOVED, LeadershipEndCause.UNFIT, LeadershipEndCause.UNGUARDED
+        return next((self._reasons[cause] for cause in causes if cause in self._reasons), "")
 
     def forbid(self, cause: LeadershipEndCause, reason: str) -> None:
         """Withdraw this node from all elections, handing over its leaderships."""
@@ -59,6 +60,7 @@ class EligibilityTracker:
         for cause in CAUSE_PRIORITY:
             if cause in self._reasons:
                 reason = REASON_PREFIXES[cause] + self._reasons[cause]
-                self._feed(EligibilityChanged(allowed=False, reason=reason, cause=cause))
+                end_cause = LeadershipEndCause.UNFIT if cause is LeadershipEndCause.MOVED else cause
+                self._feed(EligibilityChanged(allowed=False, reason=reason, cause=end_cause))
                 return
         self._feed(EligibilityChanged(allowed=True, reason=""))

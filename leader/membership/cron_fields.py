@@ -17,6 +17,10 @@ from leader.model.node_cron import NodeCronStatus
 
 OTHER_ELECTIONS = "*"
 MAX_DIGEST_CHARS = 300
+OLDER_STATES = {
+    CronReadiness.NO_COMMAND: CronReadiness.NO_DAEMON,
+    CronReadiness.NO_SPACE: CronReadiness.UNKNOWN,
+}
 
 
 def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[str, list[object]] | None:
@@ -37,15 +41,13 @@ def encode_readiness(reports: Mapping[str, CronReadinessReport] | None) -> dict[
 def _encode_report(report: CronReadinessReport) -> list[object]:
     """Encode a report as a list. Released agents ignore the fields that they do not know.
 
-    But 0.8 drops a whole report if it does not know the state. Suppose that web1 has lost its command and
-    handed over to web2, which has 0.8 and a lower priority. web2 would take web1 for healthy, and give the
-    leadership back again and again. So that state travels as a stopped cron, which has the same effects,
-    and a further field has the real one.
+    But they drop a whole report if they do not know the state, and with it the rank. Suppose that web1 has a
+    full disk and has handed over to web2, which has 0.9 and a lower priority. web2 would give the leadership
+    back again and again. So a new state travels as an older one, and a further field has the real one.
     """
-    lacks_command = report.state is CronReadiness.NO_COMMAND
-    state = CronReadiness.NO_DAEMON if lacks_command else report.state
+    state = OLDER_STATES.get(report.state, report.state)
     fields: list[object] = [state, int(report.ranks_last), report.blocker or "", report.silent_term]
-    if lacks_command:
+    if state is not report.state:
         return [*fields, list(report.blocking_jobs), report.state]
     return [*fields, list(report.blocking_jobs)] if report.blocking_jobs else fields
 
@@ -71,7 +73,7 @@ def _decode_report(fields: list[Any]) -> CronReadinessReport:
     try:
         state, ranks_last, blocker, term, *more = fields
         return CronReadinessReport(
-            CronReadiness.NO_COMMAND if more[1:2] == [CronReadiness.NO_COMMAND] else CronReadiness(state),
+            CronReadiness(more[1] if more[1:] and more[1] in tuple(CronReadiness) else state),
             bool(ranks_last),
             CronHandoverBlockReason(blocker) if blocker else None,
             require_int(term, maximum=MAX_TERM),

@@ -28,13 +28,25 @@ class CronReadiness(StrEnum):
     NO_DAEMON = "no-daemon"
     NO_COMMAND = "no-command"
     """The `leader` command has been missing, or closed to a line's user, for `MAX_COMMAND_ABSENCE_MS`."""
+    NO_SPACE = "no-space"
+    """Cron is ready, but its jobs will probably fail: the disk is full, or has recently been."""
     SILENT = "silent"
     """Cron did not call a job that this node is known to call together with another node."""
 
     @property
     def is_fault(self) -> bool:
-        """Whether the node's cron is known to be unable to start the election's jobs."""
+        """Whether the node is known to be unable to run the election's jobs."""
         return self in _CAUSES
+
+    @property
+    def severity(self) -> int:
+        """How surely the jobs are lost on such a node, from 0 without a fault to 3 for a stopped cron."""
+        return _LESSER_FAULTS.get(self, 3) if self.is_fault else 0
+
+    @property
+    def stops_jobs(self) -> bool:
+        """Whether the fault keeps the jobs from starting at all."""
+        return self.is_fault and self is not CronReadiness.NO_SPACE
 
     @property
     def has_lines(self) -> bool:
@@ -50,8 +62,11 @@ _CAUSES = {
     CronReadiness.NO_LINES: "no crontab on {node} has a job of election {election}",
     CronReadiness.NO_DAEMON: "cron is not running on {node}",
     CronReadiness.NO_COMMAND: "the leader command is missing on {node}",
+    CronReadiness.NO_SPACE: "the disk of {node} has been full within the last 10 minutes",
     CronReadiness.SILENT: "cron on {node} did not start a due job of election {election}",
 }
+_LESSER_FAULTS = {CronReadiness.NO_SPACE: 1, CronReadiness.SILENT: 2}
+"""Jobs that write nothing succeed on a full disk, and a cron that missed one run may have recovered."""
 
 
 class CronHandoverBlockReason(StrEnum):
@@ -102,7 +117,7 @@ class CronReadinessReport:
     state: CronReadiness = CronReadiness.UNKNOWN
     ranks_last: bool = False
     blocker: CronHandoverBlockReason | None = None
-    """Set only on a leader whose hand-over is overdue."""
+    """Set only on a leader whose jobs have stopped, and whose hand-over is overdue."""
     silent_term: int = 0
     """The term that this node recently gave up because its cron was silent, or 0."""
     blocking_jobs: tuple[str, ...] = ()

@@ -7,7 +7,8 @@ from typing import Protocol
 from leader import __version__
 from leader.base import clock
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
-from leader.base.snapshot import HostResourceUsage
+from leader.base.plurals import MAX_LISTED_NAMES
+from leader.base.snapshot import UNSAVED_TERM, HostResourceUsage
 from leader.config.model import Config
 from leader.election.configuration import quorum_voters
 from leader.election.eligibility import EligibilityTracker
@@ -22,7 +23,10 @@ from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
 from leader.model.services import ServiceReport
+from leader.node.disk_monitor import StateDiskMonitor
 from leader.node.health_checker import HealthChecker
+from leader.node.namesakes import NamesakeTracker
+from leader.node.origin_monitor import OriginMonitor
 from leader.node.pause import NodePause, PauseBeforeExit
 from leader.node.successor_waiter import SuccessorWaiter
 from leader.problems.kinds import ALERTED_KINDS
@@ -96,6 +100,9 @@ class NodeRegistryEntryBuilder:
     electors: Mapping[str, Elector]
     eligibility: EligibilityTracker
     health_checker: HealthChecker
+    disk: StateDiskMonitor
+    origin: OriginMonitor
+    namesakes: NamesakeTracker
     workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     successor_waiter: SuccessorWaiter
@@ -127,6 +134,9 @@ class NodeRegistryEntryBuilder:
         is_sync_failing = bool(self.records.sync_problem)
         # A node that has never read the alerts raises none, so the others must choose another sender.
         can_send = self.records.has_synced or not is_sync_failing
+        unhealthy_reason = self.eligibility.unhealthy_reason
+        if not unhealthy_reason and any(elector.disk_fails(now) for elector in self.electors.values()):
+            unhealthy_reason = UNSAVED_TERM
         return NodeRegistryEntry(
             node=self.config.node.name,
             version=__version__,
@@ -139,8 +149,8 @@ class NodeRegistryEntryBuilder:
                 if elector.settings.priority > 0
             ),
             paused=LeadershipEndCause.PAUSED in forbidden,
-            fit=not self.eligibility.unhealthy_reason,
-            reason=forbidden.get(LeadershipEndCause.PAUSED, self.eligibility.unhealthy_reason),
+            fit=not unhealthy_reason,
+            reason=forbidden.get(LeadershipEndCause.PAUSED, unhealthy_reason),
             vitals=self._recent_vitals(now),
             sees_majority=quorum_voters(self.config.quorum).spare_votes(
                 worker.name for worker in (*responding, *untried)
@@ -158,6 +168,11 @@ class NodeRegistryEntryBuilder:
             cron=self.features.cron_status(),
             services=self.features.service_reports(),
             alert_kinds=ALERTED_KINDS,
+            disk_fault=self.disk.fault,
+            former_cluster=self.origin.former_fingerprint,
+            rivals=self.origin.rivals[:MAX_LISTED_NAMES],
+            source=self.origin.source,
+            has_namesake=self.namesakes.has_namesake,
             features=published_features(
                 self.features.failed(),
                 has_receivers=bool(self.config.jobs.on_trouble) and can_send,

@@ -93,4 +93,6 @@ class PauseStore:
         Raises:
             OSError: the file cannot be removed.
         """
-        remove_durably(self._path)
+        # On a read-only file system, even the deletion of a missing file fails.
+        if self._path.exists():
+            remove_durably(self._path)

@@ -61,7 +61,7 @@ class Problem:
     jobs: tuple[str, ...] = ()
     """The affected jobs, or the first of them, if there can be several."""
     label: str = ""
-    """Words for a summary: why a run did not start."""
+    """Words for a summary, such as why a run did not start."""
     job_alias: str = ""
     """What to call the job, if a user who is not permitted may have chosen its name. See `job_alias`."""
     is_plain: bool = False

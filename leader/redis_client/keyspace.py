@@ -104,6 +104,11 @@ class ClusterRedisKeyspace:
         return f"{self.channel}:node:{node}"
 
     @property
+    def namesake_channel(self) -> str:
+        """The Pub/Sub channel of the agents that have this node's name."""
+        return f"{self.channel}:namesakes:{self.node}"
+
+    @property
     def jobs_channel(self) -> str:
         """The channel for job run updates."""
         return f"{self.channel}:jobs"

@@ -452,3 +452,14 @@ def test_doctor_reports_a_missing_file_only_if_the_agent_needs_it(nodes: list[Sh
     for node, expected in ((first, "skipped"), (second, "broken")):
         said, code = node.run("leader doctor")
         assert (re.findall(r"configuration-(\w+)", said), code == 78) == ([expected], node is second), said
+
+
+def test_only_setup_on_an_unconfigured_machine_deletes_the_memory_of_its_cluster(nodes: list[Shell]) -> None:
+    """A clone that is set up anew must neither stand aside for production, nor count as a copy."""
+    node, memory = nodes[0], "/var/lib/leader/origin.json"
+    url = start_server(node)
+    for is_kept in False, True:
+        assert node.run(f"mkdir -p /var/lib/leader && touch {memory}").code == 0
+        said, code = node.run(f"leader setup {url} < /dev/null")
+        assert code == 0, said
+        assert (node.run(f"test -e {memory}").code == 0) is is_kept

@@ -59,12 +59,15 @@ class Settings:
     generation: int = 1
     previous: "Settings | None" = None
     """The server list and lease before the quorum change in progress."""
+    cluster: str = CLUSTER
+    node: str = ""
+    """The node's name, if it is not that of its machine."""
 
     def text(self, node: str) -> str:
         """Render the configuration file for a node."""
         lines = [
-            f'cluster = "{CLUSTER}"',
-            f'[node]\nname = "{node}"',
+            f'cluster = "{self.cluster}"',
+            f'[node]\nname = "{self.node or node}"',
             f"[quorum]\ngeneration = {self.generation}",
             self._list_and_lease(),
         ]

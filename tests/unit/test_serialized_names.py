@@ -62,11 +62,11 @@ FIELDS = {
     LeadershipHistoryView: "leaderships incidents",
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
-    NodePauseResult: "pause warning",
+    NodePauseResult: "pause warning is_saved",
     RunningJobsSummary: "election guarded jobs is_returning due_line services owners leftovers",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services"
-    " alert_kinds",
+    " alert_kinds disk_fault former_cluster rivals source has_namesake",
     ServiceReport: "election name state is_stable exit_code failed_ms blocker mark leftover is_drained",
     ServiceStatus: "election name leader is_leader_reporting nodes",
     PublishedLeadershipEndCause: "election term cause reason",
@@ -89,9 +89,9 @@ VALUES = {
     RunOperationVerdict: "seen holder granted yours started not-holder",
     LeaseState: "fresh held released",
     LeaseVerdict: "observed granted changed not-released term-too-low not-holder other-configuration",
-    LeadershipEndCause: "released handed-over preempted paused unfit unguarded observes quorum-lost "
+    LeadershipEndCause: "released handed-over preempted paused unfit unguarded moved observes quorum-lost "
     "frozen clock-jumped expired unseen",
-    CronReadiness: "ready unknown no-lines no-daemon no-command silent",
+    CronReadiness: "ready unknown no-lines no-daemon no-command no-space silent",
     CronHandoverBlockReason: "operator hooks guard external-jobs older-node rate-limit no-successor",
     CronGuardCommand: "is-leader once leader-once",
     AlertResolution: "recovered cleared removed",

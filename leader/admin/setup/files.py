@@ -13,9 +13,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from leader.base.files import read_limited, sync_directory
+from leader.base.paths import SYSTEM_STATE_DIR
 from leader.config.load import load
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.node import origin
 
 FOLDER = "/etc/leader"
 CONFIGURATION, PASSWORD, CERTIFICATE = "leader.toml", "password", "server.pem"
@@ -131,6 +133,10 @@ def write(files: SetupFiles) -> None:
     Each write is atomic. Existing files keep their owner and mode, and new files get mode 600.
     """
     existing = read_existing()
+    # A machine whose configuration was deleted has left its cluster on purpose: it is not moved, and no copy.
+    if CONFIGURATION in files and CONFIGURATION not in existing:
+        with suppress(OSError):
+            Path(SYSTEM_STATE_DIR, origin.FILE).unlink()
     with suppress(FileExistsError):
         Path(FOLDER).mkdir()
         Path(FOLDER).chmod(0o755)

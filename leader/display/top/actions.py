@@ -51,8 +51,8 @@ class DashboardActions:
         """Keep this node from leading."""
         await self.agent.check_allowed("/v1/pause")
         await self.confirm(dialogs.pause_prompt(self.view, await fetch_safeguards_lost_by_pause(self.agent)))
-        await self.agent.pause()
-        return f"{self.view.node} is paused; u resumes it"
+        is_saved = (await self.agent.pause()).get("is_saved", True)
+        return f"{self.view.node} is paused{'' if is_saved else ' until its agent restarts'}; u resumes it"
 
     async def resume(self) -> str:
         """End this node's pause."""

@@ -4,6 +4,7 @@ It does no I/O. Time, identity and the random generator are passed in, so it is 
 `leader/election/rules/__init__.py` for the safety argument and rules R1 to R10.
 """
 
+from dataclasses import replace
 from random import Random
 from typing import assert_never
 
@@ -151,11 +152,7 @@ class Elector:
         self._backoff_until = now
         self._cooldown_until = now
         """End of the cooldown after a step-down; ignored if this node is named as successor."""
-        self._preemption = (
-            PreemptionPolicy(settings.election, settings.priority, settings.preempt_delay_ms, self.lease_ns)
-            if settings.preempt
-            else None
-        )
+        self._preemption = self._new_preemption_policy()
         self._policy = policy
         self._deferral = PreemptionDeferred(now, now)
         self._claim_at: Instant | None = None
@@ -167,6 +164,20 @@ class Elector:
         self._effects: list[ElectorEffect] = []
         if resumable:
             self.tenure = self._resumption(resumable, now)
+
+    def set_priority(self, priority: int, *, preempts: bool) -> None:
+        """Change a candidate's rank, on which safety does not depend. An observer must stay one."""
+        assert (priority > 0) == (self.settings.priority > 0)
+        self.settings = replace(self.settings, priority=priority, preempt=preempts)
+        self._preemption = self._new_preemption_policy()
+
+    def _new_preemption_policy(self) -> PreemptionPolicy | None:
+        settings = self.settings
+        if not settings.preempt:
+            return None
+        return PreemptionPolicy(
+            settings.election, settings.priority, settings.preempt_delay_ms, self.lease_ns
+        )
 
     # State, computed for each request (rule R6).
 

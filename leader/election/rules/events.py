@@ -107,6 +107,8 @@ class LeadershipEndCause(StrEnum):
     """A health check failed, or the node was not cron-ready."""
     UNGUARDED = "unguarded"
     """The required watchdog is unavailable."""
+    MOVED = "moved"
+    """The node's former cluster still runs. The history, whose causes are a closed list, shows `UNFIT`."""
     OBSERVES = "observes"
     """The priority is 0 since the last restart."""
     QUORUM_LOST = "quorum-lost"

@@ -34,3 +34,9 @@ class ClaimClusterView(Protocol):
 
     def recently_seen(self) -> frozenset[str]:
         """Return the nodes on which a job may still be running, even if their agent is silent."""
+
+    def is_run_of_namesake(self, nonce: str) -> bool:
+        """Return whether a run under this node's name belongs to another agent with the same name."""
+
+    def was_left_to_former_cluster(self, tick_ms: int) -> bool:
+        """Return whether this node has moved, and its former cluster may have started the run of a call."""

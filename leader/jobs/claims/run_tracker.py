@@ -274,7 +274,7 @@ class JobRunTracker:
         """
         known = self.local_nonces()
         for orphan in self.cache.orphaned_runs(self._node, known, now - RECONNECT_TIMEOUT_NS):
-            if orphan.run.job not in self.delayed_reports:
+            if orphan.run.job not in self.delayed_reports and not self.is_run_of_namesake(orphan.run.nonce):
                 self._interrupt(orphan.run, orphan.since, self._started_at)
 
     def _interrupt(self, run: RunRecord, since: Instant, until: Instant) -> None:
@@ -286,6 +286,10 @@ class JobRunTracker:
     def local_nonces(self) -> set[str]:
         """Return the IDs of the runs that this node is tracking or still claiming."""
         return self._local_runs.keys() | self._claims.pending_nonces()
+
+    def is_run_of_namesake(self, nonce: str) -> bool:
+        """Return whether a run under this node's name belongs to another agent with the same name."""
+        return self._cluster.is_run_of_namesake(nonce)
 
     def connected_runs(self) -> list[RunRecord]:
         """Return the local runs whose process is connected to the agent."""
@@ -309,7 +313,8 @@ class JobRunTracker:
 
     def running(self, election: str) -> list[RunRecord]:
         """Return the election's runs that are active on this node."""
-        runs = {known.run.nonce: known.run for known in self.cache.running(self._node)}
+        cached = (known.run for known in self.cache.running(self._node))
+        runs = {run.nonce: run for run in cached if not self.is_run_of_namesake(run.nonce)}
         runs |= {nonce: local.run for nonce, local in self._local_runs.items()}
         return [run for run in runs.values() if run.election == election]
 

@@ -29,6 +29,11 @@ class JobRunLivenessEvidence:
     delayed_jobs: Collection[str] = ()
     """The jobs about which a local client's report is waiting for a user or group lookup."""
     silent_for_ns: Callable[[str], int] = lambda _node: 0
+    is_run_of_namesake: Callable[[str], bool] = lambda _nonce: False
+
+    def is_orphan(self, job: str, nonce: str) -> bool:
+        """Return whether a run under this node's name has no process that an agent knows of."""
+        return not (nonce in self.local_nonces or job in self.delayed_jobs or self.is_run_of_namesake(nonce))
 
 
 class JobHistoryMaintainer:
@@ -129,7 +134,7 @@ class JobHistoryMaintainer:
                 if run.node not in evidence.alive and evidence.silent_for_ns(run.node) > LOST_NODE_TIMEOUT_NS:
                     with self._faults.contain(run.job):
                         self._history.tickets.end_for_lost_node(run)
-            elif run.nonce not in evidence.local_nonces and run.job not in evidence.delayed_jobs:
+            elif evidence.is_orphan(run.job, run.nonce):
                 since = self._orphaned_since[run.nonce] = previous.get(run.nonce, now)
                 if now - since > ABANDON_TIMEOUT_NS:
                     with self._faults.contain(run.job):
@@ -137,7 +142,7 @@ class JobHistoryMaintainer:
 
     def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
         if run.node == self._node:
-            return run.nonce not in liveness.local_nonces and key[0] not in liveness.delayed_jobs
+            return liveness.is_orphan(key[0], run.nonce)
         # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.
         is_forgotten = not run.is_recorded_by_its_node and not liveness.is_cached(run.to_record(key))
         return self._leads(key[1]) and (is_forgotten or run.node not in liveness.recently_seen)

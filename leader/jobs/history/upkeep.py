@@ -53,4 +53,5 @@ class JobHistoryUpkeep:
             is_cached=lambda run: self._runs.cache.find(run) is not None,
             delayed_jobs=self._runs.delayed_reports,
             silent_for_ns=self._runs.silent_for_ns,
+            is_run_of_namesake=self._runs.is_run_of_namesake,
         )

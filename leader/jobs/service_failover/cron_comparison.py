@@ -7,8 +7,9 @@ from leader.election.rules.events import CandidateNode
 from leader.model.cron_readiness import CronReadiness, CronReadinessReport
 from leader.model.node_cron import NodeCronSnapshot
 
-_DOUBT = {CronReadiness.READY: 0, CronReadiness.UNKNOWN: 1, CronReadiness.SILENT: 2}
-"""Any other state is a definite fault."""
+
+def _doubt(readiness: CronReadiness) -> tuple[int, bool]:
+    return readiness.severity, readiness is CronReadiness.UNKNOWN
 
 
 @immutable
@@ -26,7 +27,7 @@ class LeaderCron:
         """Return whether another node's cron is no worse, and that node calls every job of the leader."""
         report = other.policy_report
         readiness = report.state if isinstance(report, CronReadinessReport) else CronReadiness.UNKNOWN
-        if _DOUBT.get(readiness, len(_DOUBT)) > _DOUBT.get(self.readiness, len(_DOUBT)):
+        if _doubt(readiness) > _doubt(self.readiness):
             return False
         if not all(other.node in callers for callers in self.external_jobs.values()):
             return False

@@ -62,6 +62,7 @@ NEVER_ALERTED = {
     ProblemKind.UNFIT,
     ProblemKind.INCIDENT,
     ProblemKind.PORT_CLOSED,
+    ProblemKind.COPY,
     ProblemKind.LOST_RUNS,
     ProblemKind.SERVER_STARTING,
 }
@@ -244,6 +245,10 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.LATE_START: start_late,
     ProblemKind.SECOND_START: start_twice,
     ProblemKind.CONFIG_REFUSED: condition(is_config_refused=True),
+    ProblemKind.DISK_FULL: condition(disk_fault="is full"),
+    ProblemKind.MOVED: condition(rivals=("x",)),
+    ProblemKind.COPY: condition(source="a"),
+    ProblemKind.NODE_TWIN: condition(has_namesake=True),
     ProblemKind.OLD_VERSION: seen(replace, unsupported_nodes={"b"}),
     ProblemKind.NO_SPARE: seen(replace, **STOPPED_SPARE),
     ProblemKind.SERVICE_DOWN: fail_service_on("a"),

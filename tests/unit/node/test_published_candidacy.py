@@ -6,25 +6,12 @@ import pytest
 
 from leader.election.rules.events import LeadershipEndCause
 from leader.membership.entry import NOTIFICATIONS, SYNC_FAILING, decode
-from leader.node.own_entry import NodeRegistryEntryBuilder
 from tests.unit.agent.offline_agent import offline_agent
 
 
 def published_entry(agent):
     """Return the agent's entry, as another node would read it."""
-    parts = agent.driver.electors, agent.eligibility, agent.health_checker, agent.workers, agent.registry
-    builder = NodeRegistryEntryBuilder(
-        agent.config,
-        "i",
-        {},
-        *parts,
-        agent.successor_waiter,
-        agent.features,
-        agent.records,
-        lambda: False,
-        lambda: None,
-    )
-    return decode("a", builder.text())
+    return decode("a", agent._make_worker_context({}).registration())
 
 
 async def test_node_contends_until_it_is_paused_even_if_it_only_watches_one_election(tmp_path):

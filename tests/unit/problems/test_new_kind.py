@@ -37,7 +37,7 @@ def test_declaration_and_rule_give_an_alert_and_a_recovery(tmp_path):
     (tmp_path / "tests").symlink_to(PROJECT / "tests")
     insert_before(problems / "kinds.py", "    PAUSED = ", textwrap.indent(declaration, "    "))
     insert_before(problems / "node_problems.py", "RULES = ", rule)
-    insert_before(problems / "node_problems.py", "_rejections,", "_low_memory, ")
+    insert_before(problems / "node_problems.py", "    rejections,", "    _low_memory,")
     assert subprocess.check_output([sys.executable, "-c", STORY], cwd=tmp_path, text=True).splitlines() == [
         "prod: jobs may be killed on a: its memory is low",
         "prod: resolved: a has enough memory again",

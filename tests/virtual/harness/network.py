@@ -40,7 +40,13 @@ class RedisServer:
         self._cluster, self._servers, self._index = cluster, servers, index
         self._control = None
         self._clock_us = 0
+        self._other_databases: set[int] = set()
         self._connect()
+
+    def url_of_database(self, database: int) -> str:
+        """Return the URL of another database, which gets the virtual clock from now on."""
+        self._other_databases.add(database)
+        return f"{self.url.removesuffix('/0')}/{database}"
 
     @property
     def accepts_clients(self) -> bool:
@@ -90,6 +96,8 @@ class RedisServer:
         if self._control and now_us != self._clock_us:
             self._clock_us = now_us
             self._exchange(b"HSET virtual-clock s %d us %d\r\n" % divmod(now_us, 10**6))
+            for database in self._other_databases:
+                self._exchange(b"COPY virtual-clock virtual-clock DB %d REPLACE\r\n" % database)
 
     def wait_until_idle(self, sock: real_socket) -> None:
         """Wait, in real time, until the server has replied to all that it got through a socket."""

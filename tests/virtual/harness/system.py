@@ -10,7 +10,6 @@ import posix
 import pwd
 import queue
 import random
-import shutil
 import signal
 import socket
 import sqlite3
@@ -129,10 +128,10 @@ replaces(os, "fsync")(lambda _descriptor: None)
 replaces(os, "fdatasync")(lambda _descriptor: None)
 
 
-@replaces(shutil, "disk_usage")
-def _disk_usage(path):
-    usage = _disk_usage.original(path)
-    return usage._replace(free=0) if current_process().machine.is_disk_full else usage
+@replaces(os, "statvfs")
+def _statvfs(path):
+    disk = _statvfs.original(path)
+    return os.statvfs_result((*disk[:3], 0, 0, *disk[5:])) if current_process().machine.is_disk_full else disk
 
 
 @replaces(sqlite3, "connect")

@@ -93,6 +93,8 @@ LEADING_CLUSTER = SimpleNamespace(
     recreated_records=frozenset,
     alive=lambda: frozenset("a"),
     recently_seen=lambda: frozenset("a"),
+    is_run_of_namesake=lambda _nonce: False,
+    was_left_to_former_cluster=lambda _tick_ms: False,
 )
 
 

@@ -216,3 +216,16 @@ def test_missing_command_causes_no_hand_over_while_is_leader_calls_wait(
     own = replace(own, missing_command=MissingCommand(0, is_overdue=True))
     faulty = [s for s in range(1, 100) if observe(detector, s, s, own) is CronReadiness.NO_COMMAND]
     assert faulty == list(range(reported_at, 100))
+
+
+@pytest.mark.parametrize(("is_claiming", "reported_at"), [(True, 36), (False, 1)])
+def test_full_disk_causes_no_hand_over_while_is_leader_calls_wait(detector, reported_at, is_claiming):
+    """A stopped cron is the worse fault, and hides it."""
+    own = node(replace(IS_LEADER, is_claiming=is_claiming))
+
+    def state(facts, second):
+        return detector.observe(facts, second * SECOND_NS, START_MS + second * 1000, is_disk_full=True)
+
+    faulty = [second for second in range(1, 100) if state(own, second) is CronReadiness.NO_SPACE]
+    assert faulty == list(range(reported_at, 100))
+    assert state(replace(own, status=replace(own.status, cron_running=False)), 100) is CronReadiness.NO_DAEMON

@@ -165,3 +165,22 @@ def test_without_a_scan_a_node_that_calls_the_jobs_is_the_expected_successor(
     handover_s(policy, CronReadiness.UNKNOWN, range(1), CronReadinessReport())
     policy.observe(CronReadinessObserved(CronReadiness.UNKNOWN, external_jobs={"sync": callers}), 1, 0)
     assert policy.handover_block(1, 0, 0) == (reason and CronHandoverBlock(reason))
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "hands_over", "ranks_last"),
+    [
+        (CronReadiness.NO_SPACE, CronReadiness.READY, True, True),
+        (CronReadiness.NO_SPACE, CronReadiness.NO_SPACE, False, False),
+        (CronReadiness.NO_SPACE, CronReadiness.SILENT, False, False),
+        (CronReadiness.NO_SPACE, CronReadiness.NO_DAEMON, False, False),
+        (CronReadiness.SILENT, CronReadiness.NO_SPACE, True, True),
+        (CronReadiness.NO_DAEMON, CronReadiness.NO_SPACE, True, True),
+    ],
+)
+def test_full_disk_ranks_between_a_ready_node_and_a_failed_cron(policy, own, other, hands_over, ranks_last):
+    """A leader that stays with its full disk does not report that the jobs have stopped."""
+    handed_over_s = handover_s(policy, own, range(60), CronReadinessReport(other))
+    report = policy.report(1, 0, 59 * SECOND_NS)
+    assert (handed_over_s is not None, report.ranks_last) == (hands_over, ranks_last)
+    assert hands_over or report.blocker is None

@@ -34,3 +34,11 @@ def test_missing_command_is_encoded_as_a_stopped_cron_with_a_further_field() -> 
     text = json.dumps(encode_readiness(reports))
     assert text == '{"*": ["no-daemon", 1, "", 0, [], "no-command"]}'
     assert decode_readiness(json.loads(text), reports) == reports
+
+
+def test_full_disk_is_encoded_as_an_unknown_state_with_a_further_field() -> None:
+    """The previous release then keeps the rank, and raises no false alert about cron."""
+    reports = {"e": CronReadinessReport(CronReadiness.NO_SPACE, ranks_last=True)}
+    text = json.dumps(encode_readiness(reports))
+    assert text == '{"*": ["unknown", 1, "", 0, [], "no-space"]}'
+    assert decode_readiness(json.loads(text), reports) == reports

@@ -1,0 +1,209 @@
+"""Keep a moved node from leading beside its former cluster, and a copy from leading instead of its source.
+
+`origin.py` defines both. Nothing tells a clone for staging from a new machine of an auto scaling group, which
+must be able to lead. So a copy stays a candidate, but with the lowest priority.
+
+Either state ends with `leader resume`, or once its cause has been absent for an hour.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from leader.base import clock
+from leader.base.durations import MINUTE_MS, MINUTE_NS, SECOND_MS, SECOND_NS
+from leader.base.files import MAX_STATE_FILE_BYTES
+from leader.base.logs import log
+from leader.base.plurals import list_names
+from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.base.snapshot import FORMER_CLUSTER_PENDING, MOVED_REASON
+from leader.base.state_file import StateFile
+from leader.config.model import Config
+from leader.election.eligibility import EligibilityTracker
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import LeadershipEndCause
+from leader.membership.client import NodeRegistryClient
+from leader.membership.registry import NodeRegistry
+from leader.node.former_cluster import RivalTracker, read_registrations
+from leader.node.origin import FILE, decode_origin, encode_origin, update_origin
+
+CHECK_INTERVAL_NS = 4 * SECOND_NS
+MAX_ABSENCE_NS = 60 * MINUTE_NS
+"""This outlasts a reboot, and most outages."""
+COPY_PRIORITY = 1
+MAX_CALL_SPREAD_MS = 5 * SECOND_MS
+"""How much earlier another node may have made its call of the same run."""
+
+
+class OriginMonitor:
+    """Loads and saves this node's origin, and applies it to the elections."""
+
+    def __init__(
+        self,
+        config: Config,
+        directory: Path,
+        electors: Mapping[str, Elector],
+        eligibility: EligibilityTracker,
+        registry: NodeRegistry,
+    ) -> None:
+        """Load the file, and apply it before the first claim."""
+        self._config = config
+        self._electors = electors
+        self._eligibility = eligibility
+        self._registry = registry
+        self._text = ""
+        self._file = StateFile(
+            directory / FILE, lambda: self._text, decode_origin, max_bytes=MAX_STATE_FILE_BYTES, durably=True
+        )
+        self._origin = origin = update_origin(self._file.load(), config)
+        former = origin.former_cluster
+        self._tracker = RivalTracker(origin.node, origin.cluster, former) if former else None
+        self.former_fingerprint = former.fingerprint if former else ""
+        if origin.source:
+            log.warning("this node is a copy of %s, and leads only if no other node can", origin.source)
+            self._rank_as_copy(hands_back=False)
+
+    @property
+    def source(self) -> str:
+        """The node of which this one is a copy, or ""."""
+        return self._origin.source
+
+    @property
+    def stands_aside(self) -> bool:
+        """Whether this node has moved, and has rivals or has not looked for any yet."""
+        return LeadershipEndCause.MOVED in self._eligibility.reasons
+
+    @property
+    def rivals(self) -> tuple[str, ...]:
+        """The nodes of the former cluster for which this one stands aside."""
+        return tuple(sorted(self._tracker.rivals or ())) if self._tracker else ()
+
+    @property
+    def former_active_until_ms(self) -> int:
+        """The Unix time up to which the former cluster may have started runs, or 0."""
+        return self._tracker.active_until_ms if self._tracker else 0
+
+    def was_left_to_former_cluster(self, tick_ms: int) -> bool:
+        """Return whether the former cluster may have started the run of a call.
+
+        web2 starts the run of 02:00 in the old database, and is moved at 02:00:10. web1, which had moved
+        earlier, then leads. Its own call of 02:00 must not be waiting for that, or the run would start again.
+        """
+        due_ms = max(tick_ms - tick_ms % MINUTE_MS, tick_ms - MAX_CALL_SPREAD_MS)
+        return due_ms <= self.former_active_until_ms
+
+    def start(self) -> None:
+        """Keep a moved node out of the elections until it has checked its former cluster."""
+        if self._tracker is None:
+            self._save()
+        else:
+            self._eligibility.forbid(LeadershipEndCause.MOVED, FORMER_CLUSTER_PENDING)
+
+    def accept(self) -> bool:
+        """Make this an ordinary node at an operator's request; return False if it is one already."""
+        was_restricted = bool(self._origin.former_cluster or self._origin.source)
+        self._end_move()
+        self._end_copy()
+        return was_restricted
+
+    async def run(
+        self,
+        heartbeats: RedisHeartbeatSchedule,
+        alive: Callable[[], frozenset[str]],
+        has_majority: Callable[[], bool],
+        on_check: Callable[[], None],
+    ) -> None:
+        """Watch the former cluster and the source, and save each change, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._file.run(), name="origin file")
+            group.create_task(self._watch_source(heartbeats, has_majority), name="source")
+            await self._watch_former_cluster(heartbeats, alive, has_majority, on_check)
+
+    # A moved node.
+
+    async def _watch_former_cluster(
+        self,
+        heartbeats: RedisHeartbeatSchedule,
+        alive: Callable[[], frozenset[str]],
+        has_majority: Callable[[], bool],
+        on_check: Callable[[], None],
+    ) -> None:
+        # Until its own registry is read, this node would take its peers for rivals.
+        while self._tracker and not self._registry.nodes():
+            await heartbeats.sleep(SECOND_NS)
+        client, seen_at = NodeRegistryClient(), clock.now_ns()
+        while (former := self._origin.former_cluster) and (tracker := self._tracker):
+            registrations, earlier = await read_registrations(former, self._config, client), self.rivals
+            if tracker is not self._tracker:  # an operator has accepted the move meanwhile
+                return
+            tracker.update(registrations, alive(), clock.now_ns())
+            self._apply_rivals(earlier)
+            on_check()
+            # A node that is cut off cannot tell whether its former cluster is absent.
+            if tracker.rivals or not has_majority():
+                seen_at = clock.now_ns()
+            elif clock.now_ns() - seen_at >= MAX_ABSENCE_NS:
+                self._end_move()
+            await heartbeats.sleep(CHECK_INTERVAL_NS)
+
+    def _apply_rivals(self, earlier: tuple[str, ...]) -> None:
+        if not self.rivals:
+            if earlier:
+                log.info("this node can lead now: no other node can in its former cluster")
+            # The file changes only now. A node that is moved back before that has never left, and so does not
+            # stand aside for the cluster that it was pointed at by mistake.
+            self._save()
+            self._eligibility.allow(LeadershipEndCause.MOVED)
+            return
+        reason = f"{MOVED_REASON}, and its former cluster still runs on {list_names(self.rivals)}"
+        if not earlier:
+            log.warning("this node does not lead: %s", reason)
+        self._eligibility.forbid(LeadershipEndCause.MOVED, reason)
+
+    def _end_move(self) -> None:
+        self._tracker, self.former_fingerprint = None, ""
+        self._origin = replace(self._origin, former_cluster=None)
+        self._save()
+        self._eligibility.allow(LeadershipEndCause.MOVED)
+
+    # A copy.
+
+    async def _watch_source(
+        self, heartbeats: RedisHeartbeatSchedule, has_majority: Callable[[], bool]
+    ) -> None:
+        watched_since, hands_back = clock.now_ns(), False
+        while self.source:
+            now = clock.now_ns()
+            if not has_majority():
+                watched_since = now
+            if self.source in self._registry.seen_since(now - MAX_ABSENCE_NS):
+                # Copies of a source that is long gone must not hand over to whichever of them is accepted
+                # first. Otherwise each deploy from an old image would move the leadership an hour later.
+                if not hands_back:
+                    hands_back = True
+                    self._rank_as_copy(hands_back=True)
+            elif now - watched_since >= MAX_ABSENCE_NS:
+                self._end_copy()
+            await heartbeats.sleep(CHECK_INTERVAL_NS)
+
+    def _rank_as_copy(self, *, hands_back: bool) -> None:
+        for name, election in self._config.elections.items():
+            priority = min(COPY_PRIORITY, election.priority)
+            self._electors[name].set_priority(priority, preempts=hands_back or election.preempt)
+
+    def _end_copy(self) -> None:
+        if not self.source:
+            return
+        log.info("this node no longer counts as a copy of %s", self.source)
+        self._origin = replace(self._origin, source="")
+        if not self.stands_aside:
+            self._save()
+        for name, election in self._config.elections.items():
+            self._electors[name].set_priority(election.priority, preempts=election.preempt)
+
+    # The file.
+
+    def _save(self) -> None:
+        self._text = encode_origin(self._origin)
+        self._file.save_soon()

@@ -1,0 +1,53 @@
+"""What counts as a full disk, and for how long."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from leader.base import clock
+from leader.base.durations import MINUTE_NS
+from leader.node.disk_monitor import StateDiskMonitor, describe_disk_fault
+
+BLOCKS_PER_MIB = 256
+
+
+def disk(total_mib=1000, free_mib=500.0, inodes=100, free_inodes=50, flags=0) -> os.statvfs_result:
+    """Return a file system whose blocks and inodes are all free for root."""
+    total, free = total_mib * BLOCKS_PER_MIB, int(free_mib * BLOCKS_PER_MIB)
+    return os.statvfs_result((4096, 4096, total, total, free, inodes, inodes, free_inodes, flags, 255))
+
+
+@pytest.mark.parametrize(
+    ("status", "fault"),
+    [
+        (disk(free_mib=16), ""),
+        (disk(free_mib=15.99), "is full"),
+        (disk(total_mib=17, free_mib=15), "is full"),
+        (disk(total_mib=16, free_mib=1.7), ""),
+        (disk(total_mib=16, free_mib=1.5), "is full"),
+        (disk(total_mib=0, free_mib=0), ""),
+        (disk(free_inodes=1), ""),
+        (disk(free_inodes=0), "has no free inodes"),
+        (disk(inodes=0, free_inodes=0), ""),
+        (disk(flags=os.ST_RDONLY | os.ST_NOSUID), "is read-only"),
+        (disk(flags=os.ST_NOSUID), ""),
+    ],
+)
+def test_disk_is_full_below_16_mib_without_inodes_or_read_only(status, fault):
+    """A tmpfs that is smaller than that, or has no size, is not full while it has room."""
+    assert describe_disk_fault(status) == fault
+
+
+def test_node_recovers_ten_minutes_after_the_last_fault(monkeypatch):
+    """The listeners hear of each change, and further good samples do not restart the delay."""
+    monitor, changes = StateDiskMonitor(Path()), []
+    monitor.listeners.append(lambda: changes.append(monitor.fault))
+    samples = {0: "", 1: "is full", 30: "is full", 31: "", 40.9: "", 41: ""}
+    states = []
+    for minute, fault in samples.items():
+        monkeypatch.setattr(clock, "now_ns", lambda minute=minute: int(minute * MINUTE_NS))
+        monitor._record(fault)
+        states.append(monitor.was_recently_full())
+    assert states == [False, True, True, True, True, False]
+    assert changes == ["is full", ""]

@@ -1,0 +1,165 @@
+"""Which changes make a node a moved one or a copy, and which nodes it then stands aside for."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from leader.base import clock
+from leader.base.durations import SECOND_NS
+from leader.config.load import from_document
+from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.membership.entry import encode
+from leader.node.former_cluster import RivalTracker, former_server
+from leader.node.origin import FILE, decode_origin, encode_origin, update_origin
+from tests.unit.agent.offline_agent import offline_agent
+from tests.unit.membership.test_registry import ENTRY
+
+URLS = ["redis://:secret@r1", "redis://:secret@r2", "redis://:secret@r3"]
+OTHER_URLS = ["redis://r4", "redis://r5", "redis://r6"]
+WALL_MS = 1_800_000_000_000
+
+
+def config(node="a", cluster="prod", **quorum):
+    """Return a node's configuration."""
+    document = {"cluster": cluster, "quorum": {"instances": URLS, "lease": "9s", **quorum}}
+    return from_document(document, "leader.toml", node=node)
+
+
+SAVED = update_origin(None, config())
+
+
+@pytest.mark.parametrize(
+    ("changes", "has_moved", "source"),
+    [
+        ({}, False, ""),
+        ({"lease": "20s"}, False, ""),
+        ({"instances": ["redis://R3:6379/0", "rediss://r2", "redis://:new@r1"]}, False, ""),
+        ({"instances": OTHER_URLS, "generation": 2, "previous": {"instances": URLS}}, False, ""),
+        ({"cluster": "shop"}, True, ""),
+        ({"instances": [f"{url}/5" for url in URLS]}, True, ""),
+        ({"instances": OTHER_URLS}, True, ""),
+        ({"instances": [URLS[0], *OTHER_URLS[1:]]}, True, ""),
+        ({"node": "b"}, False, "a"),
+        ({"node": "b", "instances": OTHER_URLS}, False, "a"),
+        ({"node": "b", "cluster": "shop"}, False, ""),
+    ],
+)
+def test_change_makes_a_moved_node_a_copy_or_neither(changes, has_moved, source):
+    """The result survives the file and a restart."""
+    origin = update_origin(SAVED, config(**changes))
+    assert (origin.former_cluster, origin.source) == (SAVED.cluster if has_moved else None, source)
+    assert update_origin(decode_origin(json.loads(encode_origin(origin))), config(**changes)) == origin
+
+
+def test_file_has_no_password_and_may_gain_keys():
+    """Every user can read the state directory."""
+    text = encode_origin(SAVED)
+    assert "secret" not in text
+    assert decode_origin(json.loads(text) | {"later": 1}) == SAVED
+
+
+def test_former_server_gets_the_login_only_while_it_is_listed():
+    """Another host or port may have a new owner."""
+    servers = [former_server(url, config()) for url in ("redis://r1/5", "redis://r1:7000", "rediss://old")]
+    assert [(server.url, server.password) for server in servers] == [
+        ("redis://r1:6379/5", "secret"),
+        ("redis://r1:7000/0", ""),
+        ("rediss://old:6379/0", ""),
+    ]
+
+
+class FormerCluster:
+    """The readings of node m, which has moved from `SAVED` to the cluster shop."""
+
+    def __init__(self, monkeypatch):
+        self.origin = update_origin(SAVED, config(cluster="shop"))
+        self.tracker = RivalTracker("m", self.origin.cluster, SAVED.cluster)
+        self._now_s = 0
+        monkeypatch.setattr(clock, "wall_ms", lambda: WALL_MS + self._now_s * 1000)
+
+    def read(self, now_s, node="b", age_s=0, *, has_left=False, peers=(), **fields):
+        entry = replace(ENTRY, **{"contends": True, "priorities": {"default": 1}, "roles": {}, **fields})
+        self._now_s = now_s
+        registration = RawNodeRegistryEntry(node, age_s * 1000, "" if has_left else encode(entry))
+        self.tracker.update({"r1": (registration,)}, {"m", *peers}, (100 + now_s) * SECOND_NS)
+        return self.tracker.rivals
+
+    @property
+    def active_until_s(self):
+        return (self.tracker.active_until_ms - WALL_MS) / 1000
+
+
+@pytest.fixture
+def former(monkeypatch):
+    """Provide a tracker that has read nothing yet."""
+    return FormerCluster(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("reading", "is_rival"),
+    [
+        ({}, True),
+        ({"age_s": 8}, True),
+        ({"age_s": 9}, False),
+        ({"has_left": True}, False),
+        ({"peers": "b"}, False),
+        ({"contends": False}, False),
+        ({"contends": False, "roles": {"default": "holder"}}, True),
+        ({"sees_majority": False}, False),
+        ({"priorities": {"default": 0}}, False),
+    ],
+)
+def test_rival_is_a_live_node_that_can_lead_and_has_not_moved(former, reading, is_rival):
+    """A leader that cannot save a term does not contend, but still runs the jobs."""
+    assert former.read(0, **reading) == ({"b"} if is_rival else set())
+
+
+def test_rival_counts_for_a_lease_after_it_deregisters_or_its_servers_stop_answering(former):
+    """It has started no run since it deregistered."""
+    former.read(0)
+    former.tracker.update({}, {"m"}, 104 * SECOND_NS)
+    assert former.tracker.rivals == {"b"}
+    assert former.read(8, age_s=3, has_left=True) == {"b"}
+    assert former.read(14, age_s=9, has_left=True) == set()
+    assert former.active_until_s == 5
+
+
+def test_crashed_rival_may_have_started_runs_for_a_heartbeat_after_its_last_one(former):
+    """Later readings, in which it is no rival, add nothing."""
+    former.read(0)
+    assert former.active_until_s == 0
+    former.read(10, age_s=10)
+    former.read(20, contends=False)
+    assert former.active_until_s == 3
+
+
+@pytest.mark.parametrize(("has_left", "expected_s"), [(True, -2), (False, -WALL_MS / 1000)])
+def test_first_reading_dates_the_departures_but_not_the_live_peers(former, has_left, expected_s):
+    """A peer is alive in both registries if only a URL has changed."""
+    former.read(0, age_s=2, has_left=has_left, peers="b")
+    assert former.active_until_s == expected_s
+
+
+@pytest.mark.parametrize(("other", "stays"), [("z", True), ("b", False)])
+def test_of_two_nodes_that_left_each_others_cluster_the_lower_name_keeps_leading(former, other, stays):
+    """But a node that does not lead yet stands aside for either."""
+    mutual = {"node": other, "former_cluster": former.origin.cluster.fingerprint}
+    assert former.read(0, **mutual) == {other}
+    assert former.read(4, **mutual, contends=False) == set()
+    assert former.read(8, **mutual) == (set() if stays else {other})
+    assert former.read(12, node=other, former_cluster="elsewhere") == {other}
+
+
+@pytest.mark.parametrize(
+    ("active_until_s", "call_s", "is_left"),
+    [(-0.1, 1, False), (0, 1, True), (0, 5, True), (10, 30, False), (25, 30, True)],
+)
+async def test_call_is_left_to_the_former_cluster_if_that_was_active_when_it_was_due(
+    tmp_path, active_until_s, call_s, is_left
+):
+    """Cron's calls differ by a second or two between nodes. A timer may also call later in the minute."""
+    (tmp_path / FILE).write_text(encode_origin(SAVED))
+    with offline_agent(tmp_path) as agent:
+        agent._origin._tracker.active_until_ms = WALL_MS + int(active_until_s * 1000)
+        assert agent.cluster.was_left_to_former_cluster(WALL_MS + call_s * 1000) is is_left
