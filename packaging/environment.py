@@ -29,12 +29,12 @@ END_OF_FAST_PATH = "# Continue in leader-python.\n"
 PYTHON_LAUNCHERS = {"leader-python": "leader-python", "leader-once": "leader-once-python"}
 """Installed names and their sources. At this fixed path, leader-once needs no shell wrapper."""
 VERSION_CHECK = f"""\
-python = "%d.%d" % sys.version_info[:2]
-if python not in {PYTHONS}:
-    remedy = "install Python {PYTHONS[0]} to {PYTHONS[-1]}, and then reinstall leader"
-    refuse("this package does not run on Python %s: %s" % (python, remedy))
+    python = "%d.%d" % sys.version_info[:2]
+    if python not in {PYTHONS}:
+        remedy = "install Python {PYTHONS[0]} to {PYTHONS[-1]}, and then reinstall leader"
+        refuse("this package does not run on Python %s: %s" % (python, remedy))
 """
-"""The linked `python3` can become any version. The check goes before a launcher's first `try`."""
+"""The linked `python3` can become any version. The check goes before a launcher's first inner `try`."""
 
 LIBRARIES = f"{PREFIX}/dist-packages"
 """All Python versions share this directory. Its name sorts before `lib`, so it is unpacked first."""
@@ -65,11 +65,11 @@ def create_environment(root: Path, machine: str) -> Path:
     for name in ("python", "python3"):
         (programs / name).symlink_to("../interpreter")
     fast_path, _search = (PACKAGING / "bin/leader").read_text().split(END_OF_FAST_PATH)
-    (programs / "leader").write_text(f'{fast_path}exec /{PREFIX}/bin/leader-python "$@"\n')
+    (programs / "leader").write_text(f'{fast_path}exec /{PREFIX}/bin/leader-python "$@"\n}}\n')
     for name, source in PYTHON_LAUNCHERS.items():
         script = (PACKAGING / "bin" / source).read_text()
         script = script.replace("#!python\n", f"#!/{PREFIX}/bin/python -I\n", 1)
-        (programs / name).write_text(script.replace("\ntry:\n", f"\n{VERSION_CHECK}try:\n", 1))
+        (programs / name).write_text(script.replace("\n    try:\n", f"\n{VERSION_CHECK}    try:\n", 1))
     for name in ("leader", *PYTHON_LAUNCHERS):
         (programs / name).chmod(0o755)
     return packages

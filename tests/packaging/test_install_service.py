@@ -1,11 +1,14 @@
 """What `leader setup --install-service` refuses, writes and keeps. `test_pip.py` runs the installed node."""
 
 import json
+import os
 import re
+import subprocess
+from pathlib import Path
 
 import pytest
 
-from tests.packaging.machine import machine
+from tests.packaging.machine import SHARED, machine
 from tests.packaging.source import (
     CREATE_ENVIRONMENT,
     INSTALL_SERVICE,
@@ -225,3 +228,29 @@ def test_interrupted_installation_is_completed_by_repeating_it(node):
     assert "No space left" in result.stderr
     assert "Kept" not in node.do(INSTALL_SERVICE)
     assert node.succeeds("test -s /etc/cron.d/leader-catch-up")
+
+
+@pytest.fixture
+def own_disk(node):
+    """Move the environment to an ext4 image, without syncing it. Yield the image's path on the machine."""
+    node.do(f"truncate -s 400M {SHARED}/disk; mkfs.ext4 -q {SHARED}/disk")
+    device = subprocess.check_output(["losetup", "--find", "--show", node.shared / "disk"], text=True).strip()
+    try:
+        number = Path(device).stat().st_rdev
+        node.do(f"mknod /dev/own-disk b {os.major(number)} {os.minor(number)}")
+        node.do("mount -o commit=300 /dev/own-disk /opt/leader && rmdir /opt/leader/lost+found")
+        node.do("cp -a /srv/original/. /opt/leader")
+        yield f"{SHARED}/disk"
+    finally:
+        node.run(f"umount /opt/leader; rm /dev/own-disk {SHARED}/disk")
+        subprocess.run(["losetup", "--detach", device], check=True)
+
+
+@pytest.mark.needs("mkfs.ext4", "losetup")
+def test_environment_is_on_disk_when_setup_returns(node, own_disk):
+    """A copy of the file system's image is what a power cut would leave, since it lacks the page cache."""
+    node.do(f"{INSTALL_SERVICE} && cp --sparse=always {own_disk} /srv/after-cut")
+    node.run("e2fsck -y /srv/after-cut")  # replays the journal
+    node.do("mkdir /srv/recovered && debugfs -R 'rdump / /srv/recovered' /srv/after-cut")
+    node.do("diff -rq --no-dereference -x lost+found -x __pycache__ /opt/leader /srv/recovered")
+    node.do("rm -r /srv/after-cut /srv/recovered")

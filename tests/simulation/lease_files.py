@@ -49,7 +49,7 @@ def simulated_script(script: str, processes: Path) -> str:
     """Wrap the script in a request loop that reads processes and uptime from files in `processes`."""
     script, goes_on, _ = script.partition("\n# Continue in leader-python")
     assert goes_on
-    script += f"\nexit {FALLBACK}\n"
+    script += f"\nexit {FALLBACK}\n}}\n"
     for old, new in (
         ('"/proc/$thread/comm"', f'"{processes}/$thread"'),
         ("</proc/uptime", f'<"{processes}/uptime"'),

@@ -97,7 +97,7 @@ def _may_replace(file: SystemFile, record: dict[str, str]) -> bool:
 
 
 def install_service(plan: InstallationPlan) -> None:
-    """Create the service's user, compile the environment, write the files and have systemd load them.
+    """Create the service's user, compile and sync the environment, and write and load the system's files.
 
     Raises:
         Refused: a step has failed.
@@ -110,6 +110,7 @@ def install_service(plan: InstallationPlan) -> None:
         _create_user()
         _compile_bytecode()
         Path(FOLDER).mkdir(exist_ok=True)
+        _sync_file_systems(plan.environment, Path(FOLDER))
         # The record is last. After an interruption, each file matches either the old record or this version.
         for file in (*changed, render_record(checksums)):
             _write(file)
@@ -125,23 +126,26 @@ def install_service(plan: InstallationPlan) -> None:
 
 
 def _create_user() -> None:
+    failure = f"the user {USER} cannot be created"
     try:
         grp.getgrnam(GROUP)
     except KeyError:
-        _run("groupadd", "--system", GROUP)
+        _run(failure, "groupadd", "--system", GROUP)
     if not is_user(USER):
         _run(
+            failure,
             *("useradd", "--system", "--gid", GROUP, "--home-dir", SYSTEM_STATE_DIR, "--no-create-home"),
             *("--shell", "/usr/sbin/nologin", "--comment", "leader election", USER),
         )
 
 
-def _run(*command: str) -> None:
+def _run(failure: str, *command: str) -> None:
+    """Run a system command. If it fails, refuse with the text `failure` and the command's error."""
     result = subprocess.run(  # noqa: S603 - fixed commands
         command, env={"PATH": SYSTEM_PATH}, capture_output=True, errors="replace", check=False
     )
     if result.returncode:
-        raise Refused(f"the user {USER} cannot be created: {result.stderr.strip()}")
+        raise Refused(f"{failure}: {result.stderr.strip()}")
 
 
 def _compile_bytecode() -> None:
@@ -153,6 +157,16 @@ def _compile_bytecode() -> None:
         directory.chmod(0o755)
         for file in directory.glob("*.pyc"):
             file.chmod(0o644)
+
+
+def _sync_file_systems(*paths: Path) -> None:
+    """Flush the file systems of these paths to disk, before cron and systemd depend on their files.
+
+    pip and uv sync nothing, so a power cut within half a minute can leave the command `leader` empty. A shell
+    runs an empty file with exit code 0, and `leader is-leader && JOB` would start the job on a follower.
+    `os.sync` would also wait for unrelated mounts, such as that of a dead NFS server.
+    """
+    _run("the installation cannot be flushed to disk", "sync", "-f", *map(str, paths))
 
 
 def _write(file: SystemFile) -> None:
