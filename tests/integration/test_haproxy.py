@@ -1,5 +1,7 @@
 """With the configuration in `examples/`, HAProxy routes traffic to the leader."""
 
+import signal
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -7,11 +9,12 @@ from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import psutil
 import pytest
 
 from leader.base.clock import now_ns
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.polling import NS_PER_S, always, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.ports import fetch, free_port, serving
 from tests.support.processes import running
 from tests.support.redis_servers import RedisServers
@@ -30,6 +33,10 @@ def service(name: str) -> Iterator[int]:
     class Answer(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.send_response(200)
+            if self.path == "/stream":
+                self.end_headers()
+                self.rfile.read()  # the response lasts until the balancer closes the connection
+                return
             self.send_header("Content-Length", str(len(name)))
             self.end_headers()
             self.wfile.write(name.encode())
@@ -42,11 +49,21 @@ def service(name: str) -> Iterator[int]:
 
 
 @contextmanager
-def balancer(file: Path, text: str) -> Iterator[None]:
-    """Run HAProxy with this configuration."""
+def balancer(file: Path, text: str) -> Iterator[Callable[[], None]]:
+    """Run HAProxy with this configuration. Yield a function that reloads it, as `systemctl reload` does."""
     file.write_text(text)
-    with running(["haproxy", "-q", "-db", "-f", str(file)]):
-        yield
+    with running(["haproxy", "-q", "-W", "-db", "-f", str(file)]) as master:
+
+        def reload() -> None:
+            workers = set(psutil.Process(master.pid).children())
+            master.send_signal(signal.SIGUSR2)
+            until(lambda: set(psutil.Process(master.pid).children()) - workers, "a new worker has started")
+
+        try:
+            yield reload
+        finally:
+            master.terminate()  # it ends its workers
+            master.wait(WAIT_TIMEOUT_S)
 
 
 def replaced(text: str, *pairs: tuple[str, str]) -> str:
@@ -71,8 +88,12 @@ def sends_to(port: int, name: str) -> bool:
 
 
 @contextmanager
-def balanced_cluster(settings: Settings) -> Iterator[tuple[Cluster, dict[str, int]]]:
-    """Run two nodes, and a balancer for each HTTP method of the health check. Yield the balancers' ports."""
+def balanced_cluster(settings: Settings) -> Iterator[tuple[Cluster, dict[str, int], Callable[[], None]]]:
+    """Run two nodes, and a balancer for each HTTP method of the health check.
+
+    Yield the cluster, the balancers' ports, and a function that reloads the balancer for GET.
+    """
+    reloads = {}
     probes, fronts = {name: free_port() for name in "ab"}, {method: free_port() for method in METHODS}
     with ExitStack() as stack:
         directory = stack.enter_context(short_directory())
@@ -89,13 +110,13 @@ def balanced_cluster(settings: Settings) -> Iterator[tuple[Cluster, dict[str, in
                 ("10.0.0.11:80 port 8009", f"127.0.0.1:{web['a']} port {probes['a']}"),
                 ("10.0.0.12:80 port 8009", f"127.0.0.1:{web['b']} port {probes['b']}"),
             )
-            stack.enter_context(balancer(directory / f"{method}.cfg", text))
-        yield cluster, fronts
+            reloads[method] = stack.enter_context(balancer(directory / f"{method}.cfg", text))
+        yield cluster, fronts, reloads["GET"]
 
 
 def test_traffic_stays_on_the_leader_during_a_reload() -> None:
     """A leader that is marked as down would lose all its sessions."""
-    with quorum_of() as quorum, balanced_cluster(Settings(quorum.urls, "10s")) as (cluster, fronts):
+    with quorum_of() as quorum, balanced_cluster(Settings(quorum.urls, "10s")) as (cluster, fronts, _):
         leader = cluster.settle(instances=0)
         reaches_leader = partial(sends_to, fronts["GET"], leader.name)
         until(lambda: all(reaches_leader() for _ in range(3)), "traffic reaches only the leader")
@@ -105,9 +126,27 @@ def test_traffic_stays_on_the_leader_during_a_reload() -> None:
             always(reaches_leader, "traffic reaches the leader", SLOW_RELOAD_S)
 
 
+def test_session_from_before_a_haproxy_reload_does_not_stay_on_the_former_leader(
+    quorum: RedisServers,
+) -> None:
+    """The old HAProxy process no longer checks who leads."""
+    with balanced_cluster(Settings(quorum.urls)) as (cluster, fronts, reload):
+        leader = cluster.settle(instances=0)
+        reaches_leader = partial(sends_to, fronts["GET"], leader.name)
+        until(lambda: all(reaches_leader() for _ in range(3)), "traffic reaches only the leader")
+        with socket.create_connection(("127.0.0.1", fronts["GET"]), timeout=10) as session:
+            session.sendall(b"GET /stream HTTP/1.0\r\n\r\n")
+            assert b" 200 " in session.recv(4096)
+            reload()
+            until(lambda: all(reaches_leader() for _ in range(3)), "the new process has checked both nodes")
+            leader.stop()
+            with suppress(ConnectionResetError):
+                assert session.recv(4096) == b""
+
+
 def test_traffic_follows_the_leader(quorum: RedisServers, figures: Callable[[str], None]) -> None:
     """After a hand-over and after kill -9, requests reach the new leader within a second of its election."""
-    with balanced_cluster(Settings(quorum.urls)) as (cluster, fronts):
+    with balanced_cluster(Settings(quorum.urls)) as (cluster, fronts, _):
         moves = [measure_failover(cluster, fronts, end) for end in (Node.stop, Node.kill, Node.stop)]
     for method in METHODS:
         took = [move[method] for move in moves]

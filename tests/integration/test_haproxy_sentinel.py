@@ -46,7 +46,7 @@ class SentinelSite:
             (":6379", f":{self.port}"),
             ("8379", str(free_port())),
         )
-        stack.enter_context(balancer(directory / "haproxy.cfg", text))
+        self.reload_proxy = stack.enter_context(balancer(directory / "haproxy.cfg", text))
 
     def start_server(self, host: str, settings: str) -> None:
         """Start an empty Redis server. Without `replicaof`, it is a primary."""
@@ -170,6 +170,20 @@ def test_forced_failover_disconnects_the_leader_from_the_writable_old_primary(
     until(lambda: not site.has_agents(OLD), "the agents have left the old primary")
     assert site.info(OLD)["role"] == "master"
     figures(f"forced failover: no leader for {await_next_leader(nodes, term):.1f} s")
+
+
+def test_failover_after_a_haproxy_reload_makes_no_second_leader(site: SentinelSite, nodes: Cluster) -> None:
+    """The restarted follower uses the new HAProxy process. The leader must not stay with the old one."""
+    leader = nodes.wait_for_leader()
+    term, (follower,) = term_of(leader), nodes.others(leader)
+    site.reload_proxy()
+    always(lambda: sole_leaders_term(nodes) == term, "the reload does not end the leadership", LEASE_S)
+    follower.kill()
+    follower.start()
+
+    site.execute(THIRD, site.sentinel_port, "SENTINEL", "FAILOVER", "mymaster")
+    await_next_leader(nodes, term)
+    assert not site.has_agents(OLD)
 
 
 def test_leader_survives_the_loss_of_one_sentinel_but_not_of_two(site: SentinelSite, nodes: Cluster) -> None:
