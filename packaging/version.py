@@ -8,13 +8,22 @@ tag, that time is also known in a shallow clone and in the output of `git archiv
 import runpy
 import shutil
 import subprocess
-from datetime import UTC, datetime
+import sys
+import time
 from email.parser import HeaderParser
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+# pip runs this file before it reads `requires-python`, and may then blame a dependency instead of the Python.
+# So this file's syntax and imports must work on older versions.
+if sys.version_info < (3, 11):  # noqa: UP036
+    sys.exit(
+        f"leader requires Python 3.11 or later, but this is {sys.version.split()[0]}: "
+        "create the virtual environment with a newer one, such as python3.11"
+    )
 
 PROJECT = Path(__file__).resolve().parents[1]
 VERSION_FILE = "leader/__init__.py"
@@ -40,7 +49,7 @@ def build_version() -> str:
     timestamp = commit_time()
     if timestamp is None:
         return RELEASE
-    return f"{RELEASE}.post{datetime.fromtimestamp(timestamp, UTC):%Y%m%d%H%M%S}"
+    return f"{RELEASE}.post{time.strftime('%Y%m%d%H%M%S', time.gmtime(timestamp))}"
 
 
 class VersionHook(BuildHookInterface):

@@ -1,6 +1,7 @@
 """Build versions increase with each commit, however the source was obtained."""
 
 import shutil
+import subprocess
 import sys
 import zipfile
 from pathlib import Path
@@ -11,6 +12,7 @@ from leader import __version__
 from packaging.version import Version
 from tests.e2e.installed import PROJECT, build_wheel, run
 from tests.e2e.released import VERSIONS
+from tests.support.requirements import skip_for
 
 pytestmark = pytest.mark.needs("git")
 FIRST = f"{__version__}.post20300131235959"
@@ -82,6 +84,19 @@ def test_plain_copy_has_the_release_number(repository: Path, tmp_path: Path) -> 
     """An enclosing repository is ignored."""
     (repository / ".git").rename(tmp_path / ".git")
     assert wheel_version(repository) == __version__
+
+
+@pytest.mark.parametrize("version", ["3.9", "3.10"])
+def test_pip_on_an_old_python_names_the_required_version(version: str, tmp_path: Path) -> None:
+    """These are the defaults of RHEL 9 and Ubuntu 22.04. pip runs the build's version hook first."""
+    python = PROJECT / f"build/pythons/python{version}/bin/python{version}"
+    if not python.exists():
+        skip_for(".ci/pythons")
+    subprocess.run([python, "-m", "venv", tmp_path], check=True)
+    command = [tmp_path / "bin/pip", "install", PROJECT]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "Traceback" not in result.stdout + result.stderr
+    assert f"requires Python 3.11 or later, but this is {version}." in result.stdout + result.stderr
 
 
 @pytest.mark.needs("dpkg", "rpm")
