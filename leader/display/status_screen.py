@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from leader.base.plurals import MAX_LISTED_NAMES, format_server_share, list_names
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeriodView, NodeView
+from leader.base.versions import is_same_version
 from leader.display.formatting import NOTE_STYLE, cell, election_suffix, format_age, whole_duration
 from leader.display.job_list import JobGroup, JobStatusPresenter
 from leader.display.jobs import BLANK, job_notes, job_table, piped_job_table
@@ -162,8 +163,8 @@ def _node_lines(view: ClusterStatusView) -> Iterator[StyledText]:
     yield from (time_cell(remark, "yellow") for remark in others[:MAX_LISTED_NAMES])
     if len(others) > MAX_LISTED_NAMES:
         yield StyledText(f"and {len(others) - MAX_LISTED_NAMES} more: leader top", "yellow")
-    if outliers := [f"{node.version} on {node.name}" for node in view.nodes if node.version != view.version]:
-        yield cell(f"other versions: {list_names(outliers)}")
+    if outliers := [node for node in view.nodes if not is_same_version(node.version, view.version)]:
+        yield cell(f"other versions: {list_names([f'{node.version} on {node.name}' for node in outliers])}")
 
 
 def _describe_node(view: ClusterStatusView, node: NodeView) -> str:

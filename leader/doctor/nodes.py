@@ -6,6 +6,7 @@ from itertools import groupby
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.snapshot import describe_clock_skew
+from leader.base.versions import is_same_version
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_readiness import check_cron_readiness
 from leader.membership.entry import PAUSED_INDEFINITELY, RUN_TICKETS, NodeRegistryEntry
@@ -270,7 +271,7 @@ def _state(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator[D
             "it cannot take over",
             f"run `leader doctor` on {entry.node}",
         )
-    if entry.version != facts.version:
+    if not is_same_version(entry.version, facts.version):
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "node-version",

@@ -58,3 +58,9 @@ def test_status_names_each_node_that_is_not_ready_or_has_another_version() -> No
     lines = status_lines(with_node(state, "c", seen_ms_ago=60_000).view)
     expected = {"1 node is ready: a (this node)", "b is paused: patching", "c is silent: last seen 1m ago"}
     assert set(lines) >= {*expected, "other versions: 0.0.9 on b"}
+
+
+def test_status_does_not_list_a_build_of_its_own_release_as_another_version() -> None:
+    """This node was installed from a source without a commit time."""
+    state = with_node(STATE, "b", version=f"{STATE.view.version}.post20300131235959")
+    assert not [line for line in status_lines(state.view) if "other versions" in line]

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from leader import __version__
 from leader.doctor import FindingSeverity
 from leader.doctor.instances import check_instances as examine_instances
@@ -80,3 +82,20 @@ def test_mistyped_host_suppresses_instance_fingerprint_findings() -> None:
         [],
         ["instance-other-configuration"],
     ]
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_reported"),
+    [
+        ("1.2.0", "1.2.0.post20300131235959", False),
+        ("1.2.0.post20300131235959", "1.2.0", False),
+        ("1.2.0.post20300131235959", "1.2.0.post20300201000000", True),
+        ("1.2.1", "1.2.10.post20300131235959", True),
+        ("1.2.0", "1.3.0", True),
+    ],
+)
+def test_version_without_a_commit_time_matches_any_build_of_its_release(own, other, is_reported) -> None:
+    """An installation with pip from a source without git has no such time, so no upgrade could add it."""
+    facts = cluster_data(replace(ENTRY, version=other), processes=ENTRY.processes, unresolved=[])
+    codes = [finding.code for finding in check_nodes(replace(facts, version=own))]
+    assert codes == ["node-version"] * is_reported
