@@ -15,7 +15,15 @@ from leader.doctor.schedule_spelling import spelling_hint
 from leader.guards.start import BUILT_IN
 from leader.jobs.crontab.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
 from leader.jobs.crontab.crontab_file import UTF16_MARKS, has_cr_line_endings
-from leader.jobs.crontab.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE, CronDialect, empty_ranges
+from leader.jobs.crontab.dialects import (
+    ANACRON,
+    FIELDS,
+    SYSTEMD,
+    WHITESPACE,
+    CronDialect,
+    empty_ranges,
+    parse_schedule,
+)
 from leader.jobs.crontab.guard_coverage import HARMLESS
 from leader.jobs.crontab.guarded_lines import WRAPPERS
 from leader.jobs.crontab.inventory_lines import schedule_text
@@ -28,7 +36,7 @@ from leader.jobs.crontab.parser import (
     CrontabLine,
     ParsedCrontab,
 )
-from leader.jobs.crontab.syntax import BAD_OPTION, InvalidCrontabLine
+from leader.jobs.crontab.syntax import BAD_OPTION, CronEntry, InvalidCrontabLine
 
 COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")
 PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
@@ -230,7 +238,12 @@ def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             else f"put the lower value of {text} first, or split it into two ranges"
             for text, working in ranges.items()
         )
-        if entry.schedule and entry.schedule.is_empty:
+        uncertain = [text for text, working in ranges.items() if working and cron.may_run_ranges_to_sunday]
+        if uncertain and _matches_once_repaired(entry, ranges, cron):
+            summary = f"some builds of {cron.name} read {' and '.join(uncertain)} as empty"
+            impact = "the job may not start on those days, and leader does not report that as a missed run"
+            yield CrontabProblem(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
+        elif entry.schedule and entry.schedule.is_empty:
             summary = "its schedule never matches" + (f", because {cause}" if ranges else "")
             remedy = remedy or "name a day of the month from 1 to 31"  # BusyBox accepts day 0
             yield CrontabProblem(
@@ -239,6 +252,14 @@ def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         elif ranges:
             impact = "the job starts only at the schedule's other times"
             yield CrontabProblem(WARNING, "crontab-schedule", entry.number, cause, impact, remedy)
+
+
+def _matches_once_repaired(entry: CronEntry, ranges: dict[str, str], cron: CronDialect) -> bool:
+    """Return whether a schedule ever fires if its weekday ranges are replaced by their working forms."""
+    *others, weekdays = schedule_text(entry).split()
+    repaired = ",".join(ranges.get(part) or part for part in weekdays.split(","))
+    schedule = parse_schedule(" ".join([*others, repaired]), cron)
+    return schedule is not None and not schedule.is_empty
 
 
 def check_field_suffix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

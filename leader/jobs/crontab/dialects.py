@@ -62,8 +62,13 @@ class CronDialect:
     has_strict_fields: bool = False
     """Whether fields follow the grammar of cronie 1.6 and later.
 
-    It rejects text after `*`. It accepts a reversed range, which matches nothing. Since Sunday is day 0, that
-    includes `sat-sun` in all releases from 1.6.0 to 1.7.2.
+    It rejects text after `*`. It accepts a reversed range, which matches nothing.
+    """
+    may_run_ranges_to_sunday: bool = False
+    """Whether only some builds run a range such as `sat-sun`, which is reversed because Sunday is day 0.
+
+    cronie's releases from 1.6.0 to 1.7.2 read it as empty, but Fedora's 1.7.2 has a patch. Schedules omit
+    those days, since a wrong due time would be reported as missed, and could start a job late.
     """
     supports_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
@@ -139,6 +144,7 @@ CRONIE = CronDialect(
     forbidden_mode=0o7133,
     schedules_ignore_tz=True,
     supports_random=True,
+    may_run_ranges_to_sunday=True,
     # New in 1.7, but distributions backport features. Without it, such a line fails and is rightly missed.
     supports_mail_option=True,
     pam_services=("crond", "cronie"),

@@ -17,7 +17,6 @@ SUNDAY_MS = 3 * DAY_MS
 """The start of 4 January 1970."""
 
 
-@pytest.mark.parametrize("cron", [CURRENT_CRONIE, DEBIAN], ids=["cronie", "debian"])
 @pytest.mark.parametrize(
     ("schedule", "severity", "advice"),
     [
@@ -33,11 +32,27 @@ SUNDAY_MS = 3 * DAY_MS
         ("0 5,22-2 * * *", WARNING, "lower value of 22-2"),
     ],
 )
-def test_empty_range_is_reported_with_its_repair(cron, schedule, severity, advice):
+def test_empty_range_is_reported_with_its_repair(schedule, severity, advice):
     """It is critical if the schedule has no other time."""
-    (finding,) = findings(f"{schedule} root {GUARDED}\n", cron)
+    (finding,) = findings(f"{schedule} root {GUARDED}\n", DEBIAN)
     assert finding.severity is severity
     assert advice in finding.remedy
+
+
+@pytest.mark.parametrize(
+    "days", ["* * sat-sun", "* * 6-0", "* * fri-sun/2", "* * wed,sat-sun", "20-10 * MON-SUN"]
+)
+def test_range_to_sunday_is_only_a_warning_on_cronie(days):
+    """Fedora's 1.7.2 runs it, and Debian's does not."""
+    (finding,) = findings(f"0 6 {days} root {GUARDED}\n", CURRENT_CRONIE)
+    assert (finding.severity, "some builds" in finding.what, "-7" in finding.remedy) == (WARNING, True, True)
+
+
+@pytest.mark.parametrize("schedule", ["0 6 * * fri-mon", "0 5-0 * * *", "0 22-2 * * sat-sun"])
+def test_schedule_that_no_build_of_cronie_runs_is_critical(schedule):
+    """Only a range of weekdays that ends on Sunday is uncertain."""
+    (finding,) = findings(f"{schedule} root {GUARDED}\n", CURRENT_CRONIE)
+    assert (finding.severity, finding.code) == (CRITICAL, "crontab-never")
 
 
 @pytest.mark.parametrize(
@@ -58,8 +73,8 @@ def test_day_zero_on_busybox_is_reported_as_never_due():
 
 
 @pytest.mark.parametrize(("days", "due_days"), [("sat-sun", []), ("wed,sat-sun", [3]), ("6-7", [0, 6])])
-def test_no_run_is_missed_or_started_late_on_a_day_that_cronie_skips(tmp_path, days, due_days):
-    """Missed runs and late starts need a due time. A line without any raises the alert for its finding."""
+def test_no_run_is_missed_or_started_late_on_a_day_that_cronie_may_skip(tmp_path, days, due_days):
+    """Missed runs and late starts need a due time. No alert is raised, since the job may well run."""
     tree = CrontabTree(tmp_path)
     tree.write(f"0 6 * * {days} root leader once report --catch-up 6h -- job\n")
     inventory = scan(tree, CURRENT_CRONIE)
@@ -67,4 +82,4 @@ def test_no_run_is_missed_or_started_late_on_a_day_that_cronie_skips(tmp_path, d
     due_times = line.due_times(SUNDAY_MS, SUNDAY_MS + 7 * DAY_MS)
     assert [(at_ms - SUNDAY_MS) // DAY_MS for at_ms in due_times] == due_days
     assert line.can_start_late == bool(due_days)
-    assert ("crontab-never" in {finding.code for finding in inventory.findings}) == (not due_days)
+    assert "crontab-never" not in {finding.code for finding in inventory.findings}
