@@ -267,7 +267,12 @@ def _describe_disconnect(context: RedisErrorContext) -> tuple[RedisProblemKind, 
             _CLOSED + "if it wants a client certificate, set cert_file and key_file under [quorum] tls "
             "to one that it trusts",
         )
-    return RedisProblemKind.CONNECTION_LOST, _CLOSED + "if that is a TLS port, write rediss://"
+    # twemproxy sends no error either: it disconnects at any command that it lacks, such as CLIENT or SELECT.
+    return (
+        RedisProblemKind.CONNECTION_LOST,
+        _CLOSED + "if that is a TLS port, write rediss://; "
+        "if it is a proxy such as twemproxy (nutcracker), use the address of Redis itself",
+    )
 
 
 # Redis up to 6.2 omits the subcommand. These are the only ones that we use.
