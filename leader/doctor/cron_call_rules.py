@@ -31,6 +31,8 @@ SETTINGS_OF_COMPOUND = re.compile(
     r"(?=[ \t]+(?:(?:if|for|while|until|case|!|\{|\[\[)[ \t]|\())"
 )
 """Matches leader-once variables at the start of a line, before something other than a simple command."""
+QUOTED_SCRIPT = re.compile(r"""'[^']+'|"(?:[^"\\]|\\.)+\"""")
+PIPE_OR_REDIRECT = re.compile(r"\s*(?:\|(?!\|)|[\d&]*[<>])")
 
 
 def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -163,7 +165,7 @@ def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 )
                 code = "crontab-no-command" if lacks_dashes else "crontab-refused"
                 summary = f"leader {call.name} refuses this call: {call.parsed.error}"
-                edits = _wrap_in_shell(script, call) if call.parsed.needs_shell else ()
+                edits = wrap_in_shell(script, call) if call.parsed.needs_shell else ()
                 edits = _insert_dashes(script, call, crontab) if lacks_dashes else edits
                 remedy = "fix the arguments"
                 if edits:
@@ -243,7 +245,7 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         edits = (
             _join_to_guard(guard)
             if is_leader_check
-            else _wrap_in_shell(guard.script, guard.call, pipefail=pipefail)
+            else wrap_in_shell(guard.script, guard.call, pipefail=pipefail)
         )
         place = "braces" if is_leader_check else "the quotes after -c"
         remedy = "" if edits else f"put all leader-only commands into {place}"
@@ -310,7 +312,7 @@ def _replace_with_and(text: SourceMappedText, index: int, old: str) -> TextEdit:
     return text.replace_range(index, index + len(old), "&&" if text.text[index - 1].isspace() else " &&")
 
 
-def _wrap_in_shell(
+def wrap_in_shell(
     script: ParsedShellLine, call: ParsedLeaderCommand, *, pipefail: bool = False
 ) -> tuple[TextEdit, ...]:
     """Return edits that make the `leader` command `call` run the rest of its line as one quoted script.
@@ -321,7 +323,7 @@ def _wrap_in_shell(
     if script.quote == "'":
         return ()
     if not call.dashes or not call.wrapped_command:
-        return _extend_quotes(script.text, call)
+        return _extend_quotes(script, call)
     text, start = script.text, call.wrapped_command[0].start
     opening = "-c '" if call.name == "once" else "-- sh -c '"
     if pipefail:
@@ -341,18 +343,29 @@ def _wrap_in_shell(
     )
 
 
-def _extend_quotes(text: SourceMappedText, call: ParsedLeaderCommand) -> tuple[TextEdit, ...]:
-    """Return edits that move trailing commands into the quoted script: `-c 'a'; b` becomes `-c 'a; b'`."""
+def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[TextEdit, ...]:
+    """Return edits that move trailing commands into the quoted script: `-c 'a'; b` becomes `-c 'a; b'`.
+
+    A pipe or redirection applies to the whole script, so `-c 'a; b' > f` becomes `-c '{ a; b; } > f'`.
+    """
     option, line = call.own_arguments[-2:] if len(call.own_arguments) > 1 else (call.program, call.program)
-    if option.text != "-c" or not re.fullmatch("'[^']+'", line.raw):
+    inner = script.nested.get(next(key for key, each in script.calls.items() if each.program is call.program))
+    if option.text != "-c" or inner is None or not QUOTED_SCRIPT.fullmatch(line.raw):
         return ()
-    end = line.end
-    quotes = [index for index in range(end, call.end) if text.text[index] == "'"]
-    return (
-        text.replace_range(end - 1, end, ""),
-        *(text.replace_range(index, index + 1, "'\\''") for index in quotes),
-        text.insert_after(call.end, "'"),
-    )
+    text, quote, end = script.text, line.raw[0], line.end
+    rest = text.text[end : call.end]
+    if quote == '"' and set(rest) & set('"$`\\'):  # these would be interpreted twice
+        return ()
+    if inner.tree.end < len(inner.text.text.rstrip()):  # it ends with `;`, `&` or a comment
+        return ()
+    quotes = [index for index in range(end, call.end) if text.text[index] == quote]
+    edits = [text.replace_range(index, index + 1, "'\\''") for index in quotes]
+    edits.append(text.insert_after(call.end, quote))
+    first, *others = inner.tree.pipelines
+    if PIPE_OR_REDIRECT.match(rest) and (others or first.pipes or first.parts[0].redirects):
+        opening = text.replace_range(line.start, line.start + 1, quote + "{ ")
+        return opening, text.replace_range(end - 1, end, "; }"), *edits
+    return text.replace_range(end - 1, end, ""), *edits
 
 
 def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -246,7 +246,7 @@ def own_disk(node):
         subprocess.run(["losetup", "--detach", device], check=True)
 
 
-@pytest.mark.needs("mkfs.ext4", "losetup")
+@pytest.mark.needs("mkfs.ext4", "mount")
 def test_environment_is_on_disk_when_setup_returns(node, own_disk):
     """A copy of the file system's image is what a power cut would leave, since it lacks the page cache."""
     node.do(f"{INSTALL_SERVICE} && cp --sparse=always {own_disk} /srv/after-cut")

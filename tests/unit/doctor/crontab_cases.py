@@ -100,8 +100,8 @@ CASES = [
         EVERY + "leader is-leader && job\n0 6 * monitor\n",
         EVERY + "leader is-leader && job\n1 5 2 * * monitor\n",
     ),
-    Case("no-command", EVERY + "leader once a job >x\n", EVERY + "leader once a -- job\n"),
-    Case("no-command", EVERY + "leader run --timeout 9s job >x\n", EVERY + "leader is-leader a && job\n"),
+    Case("no-command", EVERY + "leader once a job >>x\n", EVERY + "leader once a -- job\n"),
+    Case("no-command", EVERY + "leader run --timeout 9s job >>x\n", EVERY + "leader is-leader a && job\n"),
     Case("no-command", EVERY + "leader fence f job\n", EVERY + "leader fence f -- job\n"),
     Case("guard-not-joined", EVERY + "leader is-leader; job\n", EVERY + "leader is-leader && job\n"),
     Case("guard-not-joined", EVERY + "leader is-leader|job\n", EVERY + "leader is-leader || exit 0; job\n"),
@@ -403,8 +403,8 @@ CASES = [
     ),
     Case(
         "refused",
-        EVERY + 'leader once a -- "cd /srv && job" >log\n',
-        EVERY + 'leader once a -- "/srv/a program" >log\n',
+        EVERY + 'leader once a -- "cd /srv && job" >>log\n',
+        EVERY + 'leader once a -- "/srv/a program" >>log\n',
     ),
     Case(
         "syntax",

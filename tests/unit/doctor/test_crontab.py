@@ -107,7 +107,7 @@ def test_corrected_line_resolves_finding_without_adding_others(case: Case) -> No
 
 def test_crontab_finding_severity_matches_impact() -> None:
     """A job that runs nowhere or everywhere is critical; a mere hint is informational."""
-    text = EVERY + "leader is-leader; job\n" + EVERY + "leader run -- job >x\n@daily job\n"
+    text = EVERY + "leader is-leader; job\n" + EVERY + "leader run -- job >>x\n@daily job\n"
     severities = {finding.code: finding.severity for finding in check_text("stdin", text, (), HOST)}
     assert severities == {
         "crontab-guard-not-joined": FindingSeverity.CRITICAL,
@@ -188,14 +188,14 @@ def test_file_name_ignored_by_cron_is_reported(
 def test_job_name_conflict_across_crontabs_is_reported() -> None:
     """An identical line is no conflict, and neither is a job in another election."""
     host = replace(HOST, jobs={})
-    line = EVERY + "root leader once a -- job >x\n"
+    line = EVERY + "root leader once a -- job >>x\n"
     assert check_text("/etc/cron.d/one", line, (), host) == []
     assert check_text("/etc/cron.d/copy", line, (), host) == []
     assert check_text("/etc/cron.d/apart", line.replace("--", "--election b --"), (), host) == []
     (finding,) = check_text("/etc/cron.d/two", line.replace("job", "job2"), (), host)
     assert finding.what.startswith("/etc/cron.d/two:1: ")
     assert "/etc/cron.d/one, line 1" in finding.what
-    assert finding.remedy.endswith("leader once a-1 -- job2 >x")
+    assert finding.remedy.endswith("leader once a-1 -- job2 >>x")
 
 
 def test_dash_reads_crontab_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:

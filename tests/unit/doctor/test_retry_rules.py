@@ -7,22 +7,22 @@ from tests.unit.doctor.test_crontab_pitfalls import diagnose
 
 DAILY = "0 6 * * * "
 RETRYING = "leader once a --retries 2 -c 'job'"
-REDIRECT = "warning retry-redirect"
+REDIRECT, TRUNCATES = "warning retry-redirect", "warning truncates"
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        (f"{DAILY}{RETRYING} > /srv/dump", REDIRECT),
+        (f"{DAILY}{RETRYING} > /srv/dump", f"{TRUNCATES}, {REDIRECT}"),
         (f"{DAILY}{RETRYING} | gzip > /srv/dump.gz", f"critical guard-ends, {REDIRECT}"),
         (f"{DAILY}echo input | {RETRYING}", REDIRECT),
-        (f"{DAILY}(cd /srv; {RETRYING}) > dump", REDIRECT),
-        (f'{DAILY}sh -c "{RETRYING}" > /srv/dump', REDIRECT),
+        (f"{DAILY}(cd /srv; {RETRYING}) > dump", f"{TRUNCATES}, {REDIRECT}"),
+        (f'{DAILY}sh -c "{RETRYING}" > /srv/dump', f"{TRUNCATES}, {REDIRECT}"),
         (f"{DAILY}{RETRYING} >> /var/log/job 2>&1", ""),
-        (f"{DAILY}{RETRYING} >/dev/null 2>/var/log/job", ""),
+        (f"{DAILY}{RETRYING} >/dev/null 2>/var/log/job", TRUNCATES),
         (f"{DAILY}{RETRYING} 2>&1 | logger", ""),
         (f"{DAILY}leader once a --retries 2 -c 'job > /srv/dump'", ""),
-        (f"{DAILY}leader once a -c 'job' > /srv/dump", ""),
+        (f"{DAILY}leader once a -c 'job' > /srv/dump", TRUNCATES),
         (f"{ONCE}{DAILY}LEADER_RETRIES=2 job > /srv/dump", ""),
         (f"{DAILY}leader once a --retries 2 -- job", "critical refused"),
         (f"{ONCE}{DAILY}LEADER_RETRIES=many job", "critical refused"),
