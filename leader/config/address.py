@@ -35,8 +35,8 @@ _NUMBERS = re.compile(r"[\d.]+|0x[\da-f.x]*", re.ASCII | re.IGNORECASE)
 """A host that the resolver treats as an IPv4 address, valid or not."""
 _BARE_IPV6 = re.compile(r"[\da-f]*:[\da-f]*:[\da-f:.]*", re.ASCII | re.IGNORECASE)
 
-_ESCAPED_ZONE = re.compile(r"%25(?=\d*\D)")
-"""The escaped % before an IPv6 zone, as in `[fe80::1%25eth0]` (RFC 6874). `%251` is interface number 251."""
+_ESCAPED_ZONE = re.compile(r"%25(?=.)")
+"""The escaped % before an IPv6 zone, as in `[fe80::1%25eth0]` (RFC 6874). A plain % is accepted too."""
 
 _LOOPBACK = "127.0.0.1"
 _LOCAL_NAMES = frozenset({"localhost", "ip6-localhost", "ip6-loopback"})
@@ -105,6 +105,11 @@ def parse_address(url: str) -> RedisAddress:
         *_credentials(parts),
         verifies_certificate,
     )
+
+
+def format_url_host(host: str) -> str:
+    """Return a host as it is written in a URL: an IPv6 address in brackets, with its zone escaped."""
+    return f"[{host.replace('%', '%25')}]" if ":" in host else host
 
 
 def is_meant_as_url(argument: str) -> bool:

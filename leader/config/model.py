@@ -10,7 +10,7 @@ from hashlib import sha256
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.config.address import UNVERIFIED_TLS_OPTION
+from leader.config.address import UNVERIFIED_TLS_OPTION, format_url_host
 
 
 @immutable
@@ -64,9 +64,8 @@ class RedisServerConfig:
         """The URL without user and password."""
         if self.path:
             return f"unix://{self.path}?db={self.db}"
-        host = f"[{self.host}]" if ":" in self.host else self.host
         query = "" if self.verifies_certificate else f"?{UNVERIFIED_TLS_OPTION}"
-        return f"{self.scheme}://{host}:{self.port}/{self.db}{query}"
+        return f"{self.scheme}://{format_url_host(self.host)}:{self.port}/{self.db}{query}"
 
 
 @immutable

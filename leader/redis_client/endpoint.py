@@ -9,7 +9,7 @@ from dataclasses import field, replace
 from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.config.address import RedisAddress, parse_address
+from leader.config.address import RedisAddress, format_url_host, parse_address
 from leader.config.secrets import read_password_file
 from leader.errors import ConfigurationError
 
@@ -78,7 +78,7 @@ class RedisEndpoint:
         address = self.address
         if address.path:
             return address.path
-        return f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
+        return f"{format_url_host(address.host)}:{address.port}"
 
     @property
     def url(self) -> str:

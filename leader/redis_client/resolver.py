@@ -6,6 +6,7 @@ pool, where hung lookups block all others. The last successful result is cached.
 
 import asyncio
 import socket
+from typing import Any
 
 from leader.base.scheduling import run_in_thread
 
@@ -81,4 +82,12 @@ def _parse_ip_literal(host: str, port: int) -> tuple[IpAddress, ...]:
 
 def _get_addresses(host: str, port: int, *, flags: int = 0) -> tuple[IpAddress, ...]:
     found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
-    return tuple(dict.fromkeys(str(entry[4][0]) for entry in found))
+    return tuple(dict.fromkeys(_format_address(entry[4]) for entry in found))
+
+
+def _format_address(socket_address: tuple[Any, ...]) -> IpAddress:
+    """Return the IP address with its zone, without which a link-local IPv6 address cannot be reached."""
+    match socket_address:
+        case (address, _port, _flow, scope) if scope:
+            return f"{address}%{socket.if_indextoname(scope)}"
+    return str(socket_address[0])

@@ -419,6 +419,20 @@ def test_setup_does_not_ask_in_a_script_with_a_cluster_name_or_without_running_n
     assert not names_nodes()
 
 
+def test_node_leads_on_a_link_local_server_with_a_valkey_url(nodes: list[Shell]) -> None:
+    """The kernel refuses to connect to such an address without its zone."""
+    node = nodes[0]
+    node.run("""
+        ip link add lan type veth peer name far; ip link set lan up; ip link set far up
+        ip address add fe80::1/64 dev lan nodad
+    """)
+    start_server(node)
+    said, code = node.run("leader setup 'valkey://[fe80::1%25lan]' < /dev/null")
+    assert code == 0, said
+    assert read_configuration(node)["quorum"]["instances"] == ["redis://[fe80::1%25lan]:6379/0"]
+    assert node.run("leader agent > /run/agent.log 2>&1 &\nleader wait --timeout 60s").code == 0
+
+
 def test_password_error_advises_repeating_setup(nodes: list[Shell]) -> None:
     """There is no configuration file to correct yet."""
     node = nodes[0]

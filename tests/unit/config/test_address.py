@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.config.address import parse_address
+from leader.config.address import format_url_host, parse_address
 
 
 @pytest.mark.parametrize(
@@ -57,10 +57,13 @@ def test_spellings_of_other_clients_give_the_same_address(url: str, equivalent: 
     assert parse_address(url) == parse_address(equivalent)
 
 
-@pytest.mark.parametrize("zone", ["eth0", "ab0", "2", "25", "251"])
-def test_unescaped_ipv6_zone_is_kept(zone: str) -> None:
-    """Neither %ab nor the start of an interface's number is taken for an escape."""
-    assert parse_address(f"redis://[fe80::1%{zone}]").host == f"fe80::1%{zone}"
+@pytest.mark.parametrize(
+    ("written", "zone"), [("%ab0", "ab0"), ("%25", "25"), ("%252", "2"), ("%25251", "251")]
+)
+def test_ipv6_zone_is_decoded_once_and_survives_formatting(written: str, zone: str) -> None:
+    """Only %25 is an escape, and only before a zone."""
+    host = parse_address(f"redis://[fe80::1{written}]").host
+    assert host == parse_address(f"redis://{format_url_host(host)}").host == f"fe80::1%{zone}"
 
 
 def test_second_valkey_url_is_not_taken_for_a_password() -> None:
