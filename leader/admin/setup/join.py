@@ -55,12 +55,12 @@ def adapt_to_this_machine(text: str, offered: Config) -> tuple[str, str]:
     `offered` is that text, parsed. Its `[api] listen` is left out if it is another machine's address, on
     which nothing could reach this one. The advice is "" if the text is unchanged.
     """
-    own_listen = _suggest_listen_address(offered.api.listen)
-    if not own_listen:
+    address = _suggest_listen_address(offered.api.listen)
+    if not address:
         return text, ""
     return replace_key(text, ("api", "listen"), None), (
         f"[api] listen is another machine's address, so the HTTP port is off on {offered.node.name}. "
-        f"To turn it on, run there: leader config set api.listen {shlex.quote(own_listen)}"
+        f"To turn it on, run there: leader config set api.listen {shlex.quote(address)}"
     )
 
 
