@@ -86,7 +86,7 @@ def _contains_job(script: ParsedShellLine, command: ShellCommand, on_follower: s
     if isinstance(command, CompoundShellCommand):
         bodies = command.lists
     elif call := script.calls.get(id(command)):
-        return id(command) in on_follower and _is_job_guard(call) and call.name in ("once", "run")
+        return id(command) in on_follower and _starts_job(call)
     elif inner := script.nested.get(id(command)):
         script, bodies = inner, [inner.tree]
     else:
@@ -107,6 +107,10 @@ def _is_job_guard(call: ParsedLeaderCommand) -> bool:
     return call.name in GUARDS and call.is_executed and not is_exempt
 
 
+def _starts_job(call: ParsedLeaderCommand) -> bool:
+    return call.name in ("once", "run") and _is_job_guard(call)
+
+
 def _truncated_files(command: ShellCommand, *, is_dash: bool) -> Iterator[str]:
     """Yield the files that a command truncates by a redirection, or as `tee`."""
     patterns = [TRUNCATING_REDIRECT] if is_dash else [TRUNCATING_REDIRECT, BASH_TRUNCATING_REDIRECT]
@@ -124,7 +128,7 @@ def _move_inside_guard(
 ) -> tuple[TextEdit, ...]:
     """Return edits that move a guard's redirections into its job, unless that could change its meaning."""
     call = script.calls.get(id(command))
-    if call is None or script is not line.script:
+    if call is None or not _starts_job(call) or script is not line.script:
         return ()
     tokens = [
         token for token in tokenize(script.text.text, is_dash=is_dash) if token.start > call.program.start

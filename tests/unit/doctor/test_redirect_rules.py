@@ -94,6 +94,7 @@ def test_corrected_line_writes_the_same_output_and_spares_the_file_on_a_follower
         "> out leader once dump -- job",
         "leader once dump > out -- job",
         "leader once dump -- job | cat > out",
+        "leader once dump -- job | leader is-leader > out",
         "leader once dump -- job 2>&1 | tee out",
         "leader once dump -c 'job;' > out",
         "leader once dump -c job > out",
