@@ -128,6 +128,7 @@ class LeadershipHistory:
         self._incidents: list[StallHistoryEntry] = []
         self._unmatched_ends: dict[tuple[str, int], PublishedLeadershipEndCause] = {}
         self._load(history_file.read())
+        history_file.snapshot = self._lines
 
     def _load(self, lines: list[HistoryLine]) -> None:
         """Load the history file's lines, skipping leaderships recorded under another cluster name."""
@@ -176,7 +177,7 @@ class LeadershipHistory:
         self._history_file.add(line)
         self._own_ends = None
         if self._history_file.length > 2 * (len(self._periods) + len(self._incidents)) + COMPACTION_SLACK:
-            self._history_file.compact(self._lines)
+            self._history_file.compact()
 
     def _lines(self) -> list[HistoryLine]:
         leaderships = (entry.line() for entry in self._all())
@@ -244,7 +245,7 @@ class LeadershipHistory:
             return
         entry.renewed, renewed_ms = renewed, clock.to_wall_ms(renewed)
         is_saved = entry.lasted_ms and renewed_ms // MINUTE_MS == entry.saved_until_ms // MINUTE_MS
-        if not is_saved and renewed_ms > entry.began_ms and _period_key(entry) in self._periods:
+        if not is_saved and renewed_ms > entry.began_ms:
             entry.lasted_ms = renewed_ms - entry.began_ms
             self._write(entry.line())
 
@@ -368,11 +369,27 @@ class LeadershipHistory:
         self.record_end(PublishedLeadershipEndCause(entry.election, entry.term, cause, reason), at)
 
     def _trim(self) -> None:
-        for key in list(self._periods)[: max(0, len(self._periods) - MAX_LEADERSHIPS)]:
-            entry = self._periods.pop(key)
-            if self._entries.get(key[:2]) is entry:
-                del self._entries[key[:2]]
+        """Drop the oldest incidents, and the leaderships that ended first.
+
+        The start does not count: a stable election's leader may have begun before all other entries.
+        """
         del self._incidents[:-MAX_INCIDENTS]
+        excess = len(self._periods) - MAX_LEADERSHIPS
+        if excess <= 0:
+            return
+        this_minute = clock.wall_ms() // MINUTE_MS
+
+        def end_minute(entry: LeadershipHistoryEntry) -> int:
+            # Ends are not exact, so within a minute the order of the starts decides.
+            minute = (entry.ended_ms or 0) // MINUTE_MS
+            # After the clock was set back, ends in the future must not displace every new one.
+            return minute if minute <= this_minute else 0
+
+        ended = (entry for entry in self._all() if self._ongoing.get(entry.election) is not entry)
+        for entry in sorted(ended, key=end_minute)[:excess]:
+            del self._periods[_period_key(entry)]
+            if self._entries.get((entry.election, entry.term)) is entry:
+                del self._entries[entry.election, entry.term]
 
     # Queries.
 

@@ -10,11 +10,11 @@ import json
 import os
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
-from leader.base.files import open_regular_file, replace
+from leader.base.append_only_file import AppendOnlyFile
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
 from leader.base.state_file import FLUSH_TIMEOUT_S, SaveFailureLog
@@ -35,12 +35,14 @@ class LeadershipHistoryFile:
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / FILE
+        self._file = AppendOnlyFile(self._path)
         self._pending: list[HistoryLine] = []
-        self._snapshot: Callable[[], list[HistoryLine]] | None = None
-        """If compaction is pending, returns the lines that replace the file's content."""
+        self.snapshot: Callable[[], list[HistoryLine]] = list
+        """Returns all current lines, for a rewrite of the file."""
+        self._needs_rewrite = False
         self.length = 0
         """The number of lines in the file, including pending ones."""
-        self._writes: deque[Callable[[], None]] = deque()
+        self._writes: deque[Callable[[], object]] = deque()
         self._lock = threading.Lock()
         self._wakeup = asyncio.Event()
         self._failures = SaveFailureLog(f"the history in {self._path}")
@@ -65,7 +67,7 @@ class LeadershipHistoryFile:
 
     def _read_end(self) -> bytes:
         """Return the end of the file. Its first line may be incomplete, and is then skipped as invalid."""
-        with os.fdopen(open_regular_file(self._path, os.O_RDONLY), "rb") as file:
+        with self._file.open_for_reading() as file:
             file.seek(max(0, os.fstat(file.fileno()).st_size - MAX_READ_BYTES))
             return file.read(MAX_READ_BYTES)
 
@@ -75,9 +77,9 @@ class LeadershipHistoryFile:
         self.length += 1
         self._wakeup.set()
 
-    def compact(self, snapshot: Callable[[], list[HistoryLine]]) -> None:
-        """Schedule a rewrite of the file with the lines that the callback returns at that time."""
-        self._snapshot = snapshot
+    def compact(self) -> None:
+        """Schedule a rewrite of the file with the lines that `snapshot` returns at that time."""
+        self._needs_rewrite = True
         self._wakeup.set()
 
     async def run(self) -> None:
@@ -88,51 +90,57 @@ class LeadershipHistoryFile:
             self._wakeup.clear()
             self._writes.append(self._prepare_write())
             try:
-                await run_in_thread(self._write)
+                if await run_in_thread(self._write):
+                    self._wakeup.set()
             except OSError as error:  # no thread could be started
                 self._failures.on_failure(error)
 
     def close(self) -> None:
         """Write the pending lines synchronously."""
         self._writes.append(self._prepare_write())
-        self._write()
+        if self._write():
+            self._writes.append(self._prepare_write())
+            self._write()
 
-    def _write(self) -> None:
+    def _write(self) -> bool:
+        """Carry out the queued writes, and return whether a rewrite must follow at once."""
         # Without the lock and the queue, a slow compaction could replace the lines that `close` appended.
         if not self._lock.acquire(timeout=FLUSH_TIMEOUT_S):
-            return
+            return False
         try:
             while self._writes:
                 self._writes.popleft()()
-            self._failures.on_success()
         except OSError as error:
             self._failures.on_failure(error)
+            self._needs_rewrite = True  # the next write then restores the lost lines
+            return False
         finally:
             self._lock.release()
+        self._failures.on_success()
+        return self._needs_rewrite
 
-    def _prepare_write(self) -> Callable[[], None]:
+    def _prepare_write(self) -> Callable[[], object]:
         """Take all pending changes and return a blocking function that writes them."""
-        lines, snapshot = self._pending, self._snapshot
-        self._pending, self._snapshot = [], None
-        if snapshot is None:
+        lines, self._pending = self._pending, []
+        if not self._needs_rewrite:
             return partial(self._append, lines)
-        lines = snapshot()
+        self._needs_rewrite, lines = False, self.snapshot()
         self.length = len(lines)
-        return lambda: replace(self._path, _encode_lines(lines), durably=True)
+        return partial(self._file.rewrite, _encode_lines(lines))
 
-    def _append(self, lines: Iterable[HistoryLine]) -> None:
-        text = _encode_lines(lines)
-        if not text:
-            return
-        descriptor = open_regular_file(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
-        with os.fdopen(descriptor, "a+b") as file:
-            size = file.tell()
-            is_torn = size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
-            file.write((b"\n" if is_torn else b"") + text.encode())
+    def _append(self, lines: list[HistoryLine]) -> None:
+        if self._file.is_changed():
+            log.warning(
+                "the leadership history in %s was deleted or changed by another program, and is rewritten",
+                self._path,
+            )
+            self._needs_rewrite = True
+        elif lines:
+            self._file.append(_encode_lines(lines), durably=False)
 
 
-def _encode_lines(lines: Iterable[HistoryLine]) -> str:
-    return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
+def _encode_lines(lines: Iterable[HistoryLine]) -> Iterator[str]:
+    return (f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
 
 
 def _parse_line(text: str) -> HistoryLine | None:

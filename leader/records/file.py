@@ -1,24 +1,23 @@
 """The shared records in the state directory: one `path stamp JSON` per line, where the last line wins.
 
 Changes are appended on a thread, so a hung disk blocks nothing. The file is rewritten when most of it is
-outdated, after any failure, and on request. Only the agent's user may read it, since it can contain job
-output.
+outdated, after any failure, after another program has changed it, and on request. Only the agent's user may
+read it, since it can contain job output.
 
 Records that change while the file is loading are appended after a `SECTION_START` line. They were written
 without knowledge of the earlier lines, so a reader merges the sections instead of keeping only the last line.
 """
 
 import asyncio
-import contextlib
 import os
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.append_only_file import AppendOnlyFile
 from leader.base.capacity import MAX_SHARED_RECORDS
 from leader.base.durations import MINUTE_NS
-from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
 from leader.model.faults import NO_FAULT, FaultText
@@ -49,6 +48,7 @@ class ReplicatedRecordDiskCopy:
     def __init__(self, path: Path, snapshot: Callable[[], Iterable[SharedRecord]]) -> None:
         """Set up the file. `snapshot` returns all current records."""
         self._path = path
+        self._file = AppendOnlyFile(path, FILE_MODE)
         self._snapshot = snapshot
         self._pending: dict[str, SharedRecord] = {}
         self._spare_bytes = 0
@@ -58,7 +58,7 @@ class ReplicatedRecordDiskCopy:
         self._write_error = self._damage = NO_FAULT
         self._loaded_at = clock.now_ns()
         self._is_loading = True
-        self._has_new_section = self._is_truncated = False
+        self._needs_rewrite = False
         self._requested_purges = self._completed_purges = 0
 
     @property
@@ -84,13 +84,13 @@ class ReplicatedRecordDiskCopy:
             yield None
         yield from section.values()
         self._is_loading, self._loaded_at = False, clock.now_ns()
-        if self._damage or self._has_new_section or self._is_truncated or not self.is_purged:
+        if self._needs_rewrite or not self.is_purged:
             self._changed.set()
 
     def _read_chunks(self) -> Iterator[list[SharedRecord]]:
         """Yield the intact records of each chunk of the file, and report any damage."""
         try:
-            with os.fdopen(open_regular_file(self._path, os.O_RDONLY), "rb") as file:
+            with self._file.open_for_reading() as file:
                 size = os.fstat(file.fileno()).st_size
                 if size > MAX_FILE_BYTES:
                     self._report_damage("is too large")
@@ -109,7 +109,7 @@ class ReplicatedRecordDiskCopy:
                     if len(records) < len(lines) - int(is_torn):
                         self._report_damage("is corrupt")
                     elif is_torn and not self._damage:
-                        self._is_truncated = True
+                        self._needs_rewrite = True
                         log.warning(
                             "the job history in %s is truncated, as after a crash: "
                             "the other nodes' copies restore what is missing",
@@ -122,6 +122,7 @@ class ReplicatedRecordDiskCopy:
             self._report_damage(f"cannot be read ({error.strerror})")
 
     def _report_damage(self, cause: str) -> None:
+        self._needs_rewrite = True
         if not self._damage:
             self._damage = FaultText(
                 f"the job history in {self._path} {cause}, so the other nodes' copies replace it",
@@ -145,8 +146,15 @@ class ReplicatedRecordDiskCopy:
         """Whether the file has been rewritten from a snapshot that was taken after the last `purge`."""
         return self._completed_purges == self._requested_purges
 
+    def check(self) -> None:
+        """Queue a check, which rewrites the file if another program has changed it. Each write checks too."""
+        if not self._is_loading:
+            self._attempted.clear()
+            self._changed.set()
+
     async def flush(self) -> None:
-        """Save the queued records now, and wait until the write has succeeded or failed."""
+        """Make the file complete now, and wait until that has succeeded or failed."""
+        self.check()
         if not self._attempted.is_set():
             self._urgent.set()
             await self._attempted.wait()
@@ -173,27 +181,29 @@ class ReplicatedRecordDiskCopy:
         records, self._pending = list(self._pending.values()), {}
         if self._is_loading:
             # The snapshot is incomplete, so a rewrite would drop the records that are not loaded yet.
-            self._has_new_section = True
-            await run_in_thread(partial(self._append, [SECTION_START, *records]))
+            self._needs_rewrite = True
+            await run_in_thread(partial(self._file.append, _lines([SECTION_START, *records]), durably=True))
             return
         self._spare_bytes -= sum(map(len, _lines(records)))
-        if self._spare_bytes > 0 and self.is_purged:
-            with contextlib.suppress(FileNotFoundError):
-                await run_in_thread(partial(self._append, records))
+        has_room = self._spare_bytes > 0 or not records
+        if has_room and self.is_purged and not self._needs_rewrite:
+            if await run_in_thread(partial(self._append_if_unchanged, records)):
                 return
+            log.warning(
+                "the job history in %s was deleted or changed by another program, and is rewritten",
+                self._path,
+            )
         records, purges = list(self._snapshot()), self._requested_purges
-        await run_in_thread(partial(replace, self._path, _lines(records), durably=True, mode=FILE_MODE))
-        self._completed_purges = purges
-        self._spare_bytes = _appendable_bytes(sum(map(len, _lines(records))))
+        size = await run_in_thread(partial(self._file.rewrite, _lines(records)))
+        self._completed_purges, self._needs_rewrite = purges, False
+        self._spare_bytes = _appendable_bytes(size)
 
-    def _append(self, records: Iterable[SharedRecord]) -> None:
-        with os.fdopen(open_regular_file(self._path, os.O_RDWR | os.O_APPEND), "ab") as file:
-            size = file.tell()
-            if size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n":
-                file.write(b"\n")  # otherwise a torn line would also corrupt the first new one
-            file.writelines(map(str.encode, _lines(records)))
-            file.flush()
-            os.fsync(file.fileno())
+    def _append_if_unchanged(self, records: list[SharedRecord]) -> bool:
+        if self._file.is_changed():
+            return False
+        if records:
+            self._file.append(_lines(records), durably=True)
+        return True
 
     def _on_write_error(self, error: OSError) -> None:
         message = FaultText(
@@ -202,7 +212,7 @@ class ReplicatedRecordDiskCopy:
         )
         if not self._write_error:
             log.warning("%s", message)
-        self._write_error, self._spare_bytes = message, 0
+        self._write_error, self._needs_rewrite = message, True
         self._changed.set()
 
 

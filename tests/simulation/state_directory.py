@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from leader.base.append_only_file import AppendOnlyFile
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import SharedRecord
 from leader.records.store import SharedRecordStore
@@ -70,15 +71,35 @@ def saved_records(disk: Disk) -> list[SharedRecord]:
     return [SharedRecord.from_line(line) for line in disk.files.get(RECORDS_FILE, "").splitlines()]
 
 
+class SimulatedAppendOnlyFile(AppendOnlyFile):
+    """A file on a simulated disk, which no other program changes."""
+
+    def is_changed(self) -> bool:
+        """Return False."""
+        return False
+
+    def append(self, lines: Iterable[str], **_options: object) -> None:
+        """Add lines."""
+        self._path.replace((self._path.disk.files.get(self._path.name, ""), *lines))
+
+    def rewrite(self, lines: Iterable[str]) -> int:
+        """Replace the content, and return its size."""
+        self._path.replace(text := "".join(lines))
+        return len(text)
+
+
 class SimulatedRecordFile(ReplicatedRecordDiskCopy):
     """The real file of shared records, without its system calls."""
 
+    def __init__(self, path: SimulatedPath, snapshot: Callable[[], Iterable[SharedRecord]]) -> None:
+        super().__init__(path, snapshot)
+        self._file = SimulatedAppendOnlyFile(path)
+
+    def check(self) -> None:
+        """Do nothing, since no other program changes the file."""
+
     def _read_chunks(self) -> Iterator[list[SharedRecord]]:
         yield saved_records(self._path.disk)
-
-    def _append(self, records: Iterable[SharedRecord]) -> None:
-        lines = (f"{' '.join(record)}\n" for record in records)
-        self._path.replace((self._path.disk.files.get(RECORDS_FILE, ""), *lines))
 
 
 class SimulatedRecordStore(SharedRecordStore):

@@ -16,6 +16,7 @@ from leader.membership.reader import MAX_REGISTRATION_CHARS
 from leader.node import history
 from leader.node.history import LeadershipHistory, LeaseRenewalObservation
 from leader.node.history_file import FILE, MAX_READ_BYTES, LeadershipHistoryFile
+from tests.support.foreign_changes import FOREIGN_CHANGES
 from tests.support.polling import eventually, until
 from tests.support.slow_disk import BlockedReplace
 from tests.unit.membership.test_registry import ENTRY
@@ -291,6 +292,66 @@ async def test_corrupt_history_lines_are_skipped_and_others_kept(
     assert reloaded.incidents() == ()
 
 
+async def test_full_history_drops_the_leaderships_that_ended_first(
+    history_file: LeadershipHistoryFile, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, set_time
+) -> None:
+    """The leader of a stable election began before all others. It stays, also after a restart and its end."""
+    monkeypatch.setattr(history, "MAX_LEADERSHIPS", 4)
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_start("stable", 1, "a", set_time(1))
+    for term in range(2, 10):
+        recorded.record_start("busy", term, "b", set_time(term * 60))
+    history_file.close()
+    for each in (recorded, load_history(tmp_path)):
+        assert [view.term for view in each.leaderships(0)] == [9, 8, 7, 1]
+    recorded.record_end(end_of(1, "released", election="stable"), set_time(600))
+    recorded.record_start("stable", 11, "b", set_time(660))
+    assert [view.term for view in recorded.leaderships(0)] == [11, 9, 8, 1]
+    assert recorded.own_ends() == (end_of(1, "released", election="stable"),)
+
+
+async def test_full_history_keeps_new_leaderships_after_the_clock_was_set_back(
+    recorded: LeadershipHistory, monkeypatch: pytest.MonkeyPatch, set_time
+) -> None:
+    """By their dates, all earlier ones ended later."""
+    monkeypatch.setattr(history, "MAX_LEADERSHIPS", 3)
+    for term, seconds in enumerate((1001, 1002, 1003, 1004, 5, 6, 7, 8)):
+        recorded.record_start("default", term, "b", set_time(seconds))
+        recorded.record_end(end_of(term, "released"), set_time(seconds))
+    assert [view.term for view in recorded.leaderships(0)] == [7, 6, 5]
+
+
+@pytest.mark.parametrize("change", FOREIGN_CHANGES)
+@pytest.mark.parametrize("is_stopping", [False, True])
+async def test_file_that_another_program_has_changed_is_rewritten(
+    recorded, history_file, tmp_path, monkeypatch, change, is_stopping
+):
+    """That happens with the next line, or when the agent stops."""
+    monkeypatch.setattr("leader.node.history_file.WRITE_DELAY_S", 0)
+    recorded.record_start("default", 5, "a", 0)
+    history_file.close()
+    change(tmp_path / FILE)
+    if is_stopping:
+        history_file.close()
+    else:
+        writing = asyncio.create_task(history_file.run())
+        recorded.record_incident("frozen", 1, "this agent stood still")
+        await eventually(lambda: load_history(tmp_path).leaderships(0))
+        writing.cancel()
+    assert causes(load_history(tmp_path).leaderships(0)) == [(5, "a", "")]
+
+
+async def test_lines_of_a_failed_write_are_saved_with_the_next_one(tmp_path: Path) -> None:
+    """The directory is missing at first."""
+    history_file = LeadershipHistoryFile(tmp_path / "state")
+    LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
+    history_file.close()
+    (tmp_path / "state").mkdir()
+    history_file.close()
+    assert causes(load_history(tmp_path / "state").leaderships(0)) == [(5, "a", "")]
+
+
+@pytest.mark.usefixtures("frozen_clocks")
 async def test_history_and_its_file_are_bounded(
     history_file: LeadershipHistoryFile, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -373,10 +434,11 @@ async def test_slow_compaction_does_not_replace_the_lines_written_at_shutdown(
     history_file: LeadershipHistoryFile, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The last line usually says why this node's leadership ended."""
-    monkeypatch.setattr("leader.node.history_file.replace", disk := BlockedReplace())
+    monkeypatch.setattr("leader.base.append_only_file.replace", disk := BlockedReplace())
     monkeypatch.setattr("leader.node.history_file.WRITE_DELAY_S", 0)
     writing = asyncio.create_task(history_file.run())
-    history_file.compact(lambda: [{"line": "compacted"}])
+    history_file.snapshot = lambda: [{"line": "compacted"}]
+    history_file.compact()
     await eventually(disk.started.is_set)
     writing.cancel()
     history_file.add({"line": "last"})

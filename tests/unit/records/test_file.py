@@ -8,6 +8,7 @@ import pytest
 from leader.records import file as record_file
 from leader.records.file import READ_CHUNK_BYTES, ReplicatedRecordDiskCopy
 from leader.records.model import SharedRecord
+from tests.support.foreign_changes import FOREIGN_CHANGES
 from tests.support.polling import eventually
 
 
@@ -86,6 +87,51 @@ async def test_write_error_is_reported_until_a_rewrite_saves_all_records(tmp_pat
     await file.flush()
     writer.cancel()
     assert (str(file.problem), path.read_text()) == ("", as_lines(*records))
+
+
+@pytest.mark.parametrize("change", FOREIGN_CHANGES)
+@pytest.mark.parametrize("trigger", ["add", "check", "flush"])
+@pytest.mark.parametrize("has_written", [False, True])
+async def test_file_that_another_program_has_changed_is_rewritten(
+    tmp_path, monkeypatch, change, trigger, has_written
+):
+    """The next change of a record notices it, or the periodic check, or the flush at the agent's stop."""
+    monkeypatch.setattr(record_file, "WRITE_DELAY_S", 0)
+    path, records = tmp_path / "records", [record("first"), record("second")]
+    path.write_text(as_lines(*records))
+    file = ReplicatedRecordDiskCopy(path, lambda: records)
+    list(file.load())
+    writer = asyncio.create_task(file.run())
+    if has_written:
+        file.add(records[1])
+        await file.flush()
+    change(path)
+    if trigger == "add":
+        file.add(records[1])
+    elif trigger == "check":
+        file.check()
+    else:
+        await file.flush()
+    await eventually(lambda: path.exists() and path.read_text() == as_lines(*records))
+    writer.cancel()
+    assert not file.problem
+
+
+async def test_unchanged_file_is_only_appended_to(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """A rewrite for each check would wear the disk."""
+    path, saved = tmp_path / "records", record("key")
+    path.write_text(as_lines(saved, saved))
+    file = ReplicatedRecordDiskCopy(path, lambda: [saved])
+    list(file.load())
+    writer = asyncio.create_task(file.run())
+    await file.flush()
+    assert path.read_text() == as_lines(saved, saved)
+    for _ in range(3):  # the first write after a start is a rewrite
+        file.add(saved)
+        await file.flush()
+        await file.flush()
+    writer.cancel()
+    assert (path.read_text(), caplog.messages) == (as_lines(saved, saved, saved), [])
 
 
 async def test_purge_drops_earlier_versions_even_if_a_rewrite_is_running(tmp_path: Path) -> None:
