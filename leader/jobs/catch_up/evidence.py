@@ -17,6 +17,9 @@ from leader.model.runs import JobKey
 
 MAX_ABSENCE_MS = 32 * DAY_MS
 """How long a candidate that has left is remembered: longer than any run may be late."""
+MAX_DEPARTURES, MAX_REPORTED_DEPARTURES = 1000, 100
+"""How many of them a record and a report name. With fewer than the registry keeps, a record would drop dead
+nodes and then note them again."""
 
 Candidate = tuple[str, str]
 """An election and a node that may lead it."""
@@ -62,7 +65,33 @@ class StartRecord:
             for candidate, left_ms in self.candidates.items()
             if candidate not in present and (left_ms is None or now_ms - left_ms < MAX_ABSENCE_MS)
         }
-        return replace(self, candidates=candidates)
+        return replace(self, candidates=candidates).without_old_departures(MAX_DEPARTURES)
+
+    def without_old_departures(self, count: int) -> "StartRecord":
+        """Return the record without the candidates that left before the last `count` nodes did.
+
+        Replicas with a new name at each start would otherwise add names for 32 days. But a candidate cannot
+        simply be dropped. Suppose that x starts the run of 2:00 and is found to have left at 2:30, and the
+        servers lose their data. Only x's name shows that the run may have started.
+
+        So this node takes over x's doubt: it records that it may itself have started x's jobs until 2:30.
+        `nodes_in_doubt` then names this node for every run for which it would have named x.
+        """
+        departures = {node: left_ms for (_, node), left_ms in self.candidates.items() if left_ms is not None}
+        if len(departures) <= count:
+            return self
+        cutoff_ms = sorted(departures.values())[-count]
+        kept: dict[Candidate, int | None] = {}
+        doubt_until_ms: dict[str, int] = {}
+        for (election, node), left_ms in self.candidates.items():
+            if left_ms is None or left_ms >= cutoff_ms:
+                kept[election, node] = left_ms
+            else:
+                # The candidate counts for ticks up to one gap after it left, and may have rerun them too.
+                until_ms = rerun_start_ms(left_ms + DEFAULT_GAP_MS)
+                doubt_until_ms[election] = max(until_ms, doubt_until_ms.get(election, 0))
+        starts = {key: max(ms, doubt_until_ms.get(key[1], 0)) for key, ms in self.last_start_ms.items()}
+        return replace(self, last_start_ms=starts, candidates=kept)
 
     def report(
         self, epochs: Iterable[DataEpoch], keys: Iterable[JobKey], claiming: Collection[JobKey]
@@ -72,7 +101,8 @@ class StartRecord:
         last_start_ms = {
             key: self.last_start_ms[key] for key in keys if key in self.last_start_ms and key not in claiming
         }
-        return StartReport(frozenset(epoch.id for epoch in epochs), last_start_ms, self.candidates)
+        short = replace(self, last_start_ms=last_start_ms).without_old_departures(MAX_REPORTED_DEPARTURES)
+        return StartReport(frozenset(epoch.id for epoch in epochs), short.last_start_ms, short.candidates)
 
 
 @immutable

@@ -10,9 +10,18 @@ import pytest
 from leader.base.capacity import MAX_LINES
 from leader.election.rules.quorum import JointQuorum
 from leader.jobs.catch_up import start_file
-from leader.jobs.catch_up.evidence import MAX_ABSENCE_MS, DataEpoch, StartRecord, StartReport, nodes_in_doubt
+from leader.jobs.catch_up.evidence import (
+    MAX_ABSENCE_MS,
+    MAX_DEPARTURES,
+    MAX_REPORTED_DEPARTURES,
+    DataEpoch,
+    StartRecord,
+    StartReport,
+    nodes_in_doubt,
+)
 from leader.jobs.catch_up.start_file import StartRecordFile
 from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA, decode_record, encode_record
+from leader.membership.reader import MAX_NODES
 from leader.records.table import ReplicatedRecordTable
 from tests.support.polling import eventually
 
@@ -63,6 +72,36 @@ def test_candidate_is_noted_as_left_once_and_forgotten_later_unless_it_returns()
     assert left.with_candidates((), {node}, 9).candidates == {node: 5}
     assert left.with_candidates({node}, (), 9).candidates == {node: None}
     assert left.with_candidates((), {node}, 5 + MAX_ABSENCE_MS).candidates == {}
+
+
+def after_departures(count: int) -> StartRecord:
+    """Return the record of a node that has seen replica x leave at the tick, and then this many others."""
+    record = StartRecord({KEY: 0, ("backup", "other"): 0}, {("default", "x"): TICK_MS})
+    later = {("other", f"n{number}"): TICK_MS + 1 + number for number in range(count)}
+    return StartRecord(record.last_start_ms, record.candidates | later).with_candidates((), (), TICK_MS)
+
+
+def test_record_and_report_name_only_the_nodes_that_left_last() -> None:
+    """A replica that gets a new name at each start may leave 1,440 names a day, for 32 days."""
+    assert ("default", "x") in after_departures(MAX_DEPARTURES - 1).candidates
+    record = after_departures(MAX_DEPARTURES + 500)
+    assert min(record.candidates.values()) == TICK_MS + 501
+    assert len(record.candidates) == MAX_DEPARTURES >= MAX_NODES
+    assert len(report(record).candidates) == MAX_REPORTED_DEPARTURES
+
+
+@pytest.mark.parametrize("count", [0, MAX_REPORTED_DEPARTURES, MAX_DEPARTURES])
+@pytest.mark.parametrize("is_rerun", [False, True])
+def test_run_stays_in_doubt_after_its_candidate_is_dropped(count, is_rerun) -> None:
+    """Replica x may have started any run up to 45 s after it left. A run some minutes later is free."""
+    reports = {"a": report(after_departures(count))}
+
+    def in_doubt(tick_ms: int) -> list[str]:
+        epochs = {name: DataEpoch(f"e{name}", tick_ms) for name in "123"}
+        return nodes_in_doubt(KEY, tick_ms, VOTERS, epochs, reports, "a", is_rerun=is_rerun)
+
+    assert in_doubt(TICK_MS - 60_000) == in_doubt(TICK_MS + 44_999) == ["a" if count else "x"]
+    assert in_doubt(TICK_MS + 180_000) == []
 
 
 def test_report_of_all_lines_with_the_longest_names_is_replicated_unchanged() -> None:
