@@ -4,7 +4,7 @@
 --
 -- Runs on Redis 6.2 and later and on Valkey: so no shebang, no functions, no CONFIG, ROLE or ACL.
 -- No key has a TTL, and no decision reads the server's clock; TIME is for the registry and terms.
--- The registry is written here and read without a script (registry.py): Lua takes several times as long.
+-- The registry is written here and read without a script (membership/reader.py): Lua takes several times as long.
 --
 -- KEYS  [1]  leader:<cluster>:configuration        hash: generation, fingerprint, previous, lease_ms, node
 --       [2]  leader:<cluster>:nodes                hash: node -> "<wall_ms>:<digest>", no digest: it has left
@@ -38,6 +38,7 @@ local CONFIGURATION = {'generation', 'fingerprint', 'previous', 'lease_ms', 'nod
 local STATES = {fresh = true, held = true, released = true}
 local FORMAT, CHANNEL, NODE = ARGV[1], ARGV[2], ARGV[7]
 local FIRST_CALL, CALL_LENGTH = 10, 8
+local MAX_NODES, LEFT_PENALTY_MS = 1000, 60000 -- as in membership/reader.py
 
 local function is_integer(value)
   return value and string.match(value, '^%d+$') ~= nil
@@ -104,6 +105,30 @@ local function keep_configuration()
   configuration = mine
 end
 
+-- Readers delete all but the MAX_NODES most recently seen names, but must download the whole index for that. It can
+-- be huge if none has done so for a day: 20,000 names take over 1 MB, and 200,000 exceed the limit for a reply. So an
+-- index of over twice the limit is cut here, before the read that follows this script.
+-- An error is ignored, since the registry must not cost a vote.
+local function trim_registry()
+  local count = redis.pcall('HLEN', KEYS[2])
+  if type(count) ~= 'number' or count <= 2 * MAX_NODES then return end
+  local index = redis.pcall('HGETALL', KEYS[2])
+  if index.err then return end
+  local recency, sorted = {}, {}
+  for i = 1, count do
+    local seen_ms, digest = string.match(index[2 * i], '^(%d+):?(.*)$')
+    recency[i] = (tonumber(seen_ms) or 0) - (digest == '' and LEFT_PENALTY_MS or 0)
+    sorted[i] = recency[i]
+  end
+  table.sort(sorted)
+  for i = 1, count do
+    if recency[i] <= sorted[count - MAX_NODES] then
+      redis.pcall('HDEL', KEYS[3], index[2 * i - 1])
+      redis.pcall('HDEL', KEYS[2], index[2 * i - 1])
+    end
+  end
+end
+
 local function register(wall_ms)
   local registration, stamp = ARGV[8], ARGV[9]
   if registration == '' then return end
@@ -113,6 +138,7 @@ local function register(wall_ms)
   else
     run('HSET', KEYS[3], NODE, registration)
   end
+  trim_registry()
 end
 
 local function check(record, key)

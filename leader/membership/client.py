@@ -1,7 +1,9 @@
 """The requests for the node registry. `reader.py` has their commands and parses the replies."""
 
 from collections.abc import Iterable
+from functools import partial
 
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.reader import (
     NodeRegistryPayloadCache,
@@ -32,15 +34,17 @@ class NodeRegistryClient:
     async def read(self, instance: RedisServerClient) -> tuple[RawNodeRegistryEntry, ...]:
         """Return the node registrations, sorted by name. A node that has left has an empty payload.
 
+        For an agent, so has a dead node beyond `MAX_SILENT_NODES`. A command gets all entries.
+
         Raises:
             RedisNoReplyError: no reply in time.
             RedisRefusalError: the server refused.
         """
-        prefetched = instance.take_prefetched()
+        prefetched, lease_ms = instance.take_prefetched(), instance.lease_ns // MILLISECOND_NS
         page = AdaptivePageSize(MIN_PAGE_NODES, MAX_PAGE_NODES, instance.timeout_ns)
         # The connection for bulk data returns later after an outage, and all nodes would look dead meanwhile.
-        return registry_from_cache(self._cache, prefetched) or await instance.exchange(
-            lambda connection: read_registry(connection, instance.keyspace, self._cache, prefetched, page),
+        return registry_from_cache(self._cache, prefetched, lease_ms) or await instance.exchange(
+            partial(read_registry, instance.keyspace, self._cache, prefetched, page, lease_ms=lease_ms),
             instance.transfer_timeout_ns,
         )
 

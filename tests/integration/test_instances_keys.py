@@ -10,14 +10,18 @@ from leader.election.rules.calls import (
     RawNodeRegistryEntry,
 )
 from leader.membership.client import forget_on_server
+from leader.membership.reader import MAX_NODES, MAX_SILENT_NODES
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
+    MILLISECOND_NS,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
     lease_client,
     take,
 )
+from tests.simulation.instance import ModelInstance, Request
+from tests.support.dead_nodes import ABOUT_KEY, NODES_KEY, DeadNode, register
 from tests.support.redis_servers import RedisServers
 
 DAY_MS = 24 * 3600 * 1000
@@ -104,6 +108,74 @@ async def test_registry_entry_expires_after_a_day(client: LeaseTestClient, serve
     assert admin(server, "HKEYS", "leader:test:about") == ["recent", "future"]
     written = str(admin(server, "HGET", "leader:test:nodes", "future"))
     assert now <= int(written.removesuffix(":s")) <= now + 60_000
+
+
+def fill_registry(server: RedisServers, count: int) -> list[str]:
+    """Register nodes that died a second apart, every other one cleanly; return them, the newest first."""
+    now_ms = clock.wall_ms()
+    # A node that has left ranks as a minute older.
+    nodes = [
+        DeadNode(f"x{n}", now_ms - 120_000 - n * 1000 + (0 if n % 2 else 60_000), "text" if n % 2 else "")
+        for n in range(count)
+    ]
+    register(server.urls, nodes)
+    return [node.name for node in nodes]
+
+
+async def test_read_deletes_all_but_the_most_recently_seen_nodes(
+    client: LeaseTestClient, server: RedisServers
+) -> None:
+    """The previous release reads only the first 1,000 names, so no more may remain on the server."""
+    dead = fill_registry(server, 2 * MAX_NODES - 1)
+    await client.send(registration="me")
+    assert admin(server, "HLEN", NODES_KEY) == 2 * MAX_NODES
+    kept = {"n1", *dead[: MAX_NODES - 1]}
+    assert (await registry_texts(client)).keys() == set(admin(server, "HKEYS", NODES_KEY)) == kept
+    assert set(admin(server, "HKEYS", ABOUT_KEY)) == {"n1", *dead[1 : MAX_NODES - 1 : 2]}
+
+
+@pytest.mark.parametrize(("lease_s", "expected"), [(10, MAX_SILENT_NODES), (3600, 400), (0, 400)])
+async def test_agent_reads_the_entries_of_all_live_nodes_but_only_the_latest_silent_ones(
+    server: RedisServers, lease_s: int, expected: int
+) -> None:
+    """The others look as if they had left. With a lease of an hour all are alive, and a command has none."""
+    admin(server, "FLUSHALL")
+    dead = fill_registry(server, 800)
+    async with lease_client(server.urls[0], lease_ns=lease_s * 1000 * MILLISECOND_NS) as client:
+        texts = await registry_texts(client)
+    assert texts.keys() == set(dead)
+    assert {node for node, text in texts.items() if text} == set(dead[1::2][:expected])
+    assert admin(server, "HLEN", ABOUT_KEY) == 400
+
+
+async def test_heartbeat_cuts_a_huge_registry_before_it_is_read(
+    client: LeaseTestClient, server: RedisServers
+) -> None:
+    """The simulation's model keeps the same nodes. A malformed value counts as the oldest."""
+    dead = fill_registry(server, 2 * MAX_NODES + 500)
+    model = ModelInstance("a")
+    for name, value in admin(server, "HGETALL", NODES_KEY).items():
+        seen_ms, _, digest = value.partition(":")
+        model.registry[name] = int(seen_ms), digest
+    admin(server, "HSET", NODES_KEY, "junk", "never")
+    reply = await client.send(registration="me")
+    model.execute(Request(client.configuration, "n1", (), "me"), reply.wall_ms)
+    kept = {"n1", *dead[: MAX_NODES - 1]}
+    assert set(admin(server, "HKEYS", NODES_KEY)) == model.registry.keys() == kept
+    assert set(admin(server, "HKEYS", ABOUT_KEY)) == {"n1", *dead[1 : MAX_NODES - 1 : 2]}
+
+
+@pytest.mark.parametrize("command", ["hlen", "hgetall", "hdel"])
+async def test_server_votes_although_it_refuses_to_cut_the_registry(
+    client: LeaseTestClient, server: RedisServers, command: str
+) -> None:
+    """Its ACL lacks a command."""
+    fill_registry(server, 2 * MAX_NODES + 1)
+    admin(server, "ACL", "SETUSER", "default", f"-{command}")
+    try:
+        assert (await client.send(client.call(ObserveLease()), registration="me")).results
+    finally:
+        admin(server, "ACL", "SETUSER", "default", "+@all")
 
 
 @pytest.mark.parametrize("key", ["election:default", "configuration", "nodes"])

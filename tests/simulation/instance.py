@@ -31,6 +31,7 @@ from leader.records.model import SharedRecord, SharedRecordRequest
 from tests.simulation.jobs_instance import ModelRunStore, StoredRun
 
 DAY_MS = 24 * 3600 * 1000
+MAX_NODES, LEFT_PENALTY_MS = 1000, 60_000
 LEAVE = "-"
 """The registration of a node that has left. An empty registration leaves the entry unchanged."""
 
@@ -205,9 +206,16 @@ class ModelInstance:
         if request.registration:
             text = "" if request.registration == LEAVE else request.registration
             self.registry[request.node] = (wall_ms, text)
+            if len(self.registry) > 2 * MAX_NODES:
+                cutoff = sorted(map(self._recency, self.registry))[-MAX_NODES - 1]
+                self.registry = {n: entry for n, entry in self.registry.items() if self._recency(n) > cutoff}
+
+    def _recency(self, node: str) -> int:
+        at, text = self.registry[node]
+        return at if text else at - LEFT_PENALTY_MS
 
     def _read_registry(self, wall_ms: int) -> tuple[RawNodeRegistryEntry, ...]:
-        """Read the registry, dropping entries older than a day.
+        """Read the registry, dropping entries older than a day, and all but the `MAX_NODES` newest.
 
         An entry from the future (the clock was set back) is redated to now.
         """
@@ -217,6 +225,9 @@ class ModelInstance:
                 for node, (at, text) in self.registry.items()
                 if wall_ms - at <= DAY_MS
             }
+        if len(self.registry) > MAX_NODES:
+            newest = sorted(self.registry, key=lambda node: (-self._recency(node), node))[:MAX_NODES]
+            self.registry = {node: self.registry[node] for node in newest}
         return tuple(
             [
                 RawNodeRegistryEntry(node, wall_ms - at, text)
