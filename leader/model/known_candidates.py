@@ -6,7 +6,8 @@ that was retired.
 The registry is also lost with the servers' data, so the candidates are a shared record.
 """
 
-from collections.abc import Container, Iterable, Mapping
+import math
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 MAX_ELECTIONS, MAX_CANDIDATES = 200, 10
@@ -26,11 +27,11 @@ class LiveNode(NamedTuple):
 
 
 def update_known_candidates(
-    known: KnownCandidates, nodes: Iterable[LiveNode], seen_today: Container[str]
+    known: KnownCandidates, nodes: Iterable[LiveNode], seen_ms_ago: Mapping[str, int]
 ) -> KnownCandidates:
     """Add the live candidates, and drop the nodes that are no longer expected back.
 
-    `seen_today` are the nodes that were alive within the last day.
+    `seen_ms_ago` has the time since each node in the registry was last alive, including those that have left.
     """
     live = {node.name: node for node in nodes}
     elections = sorted({election for node in live.values() for election in node.priorities})
@@ -43,7 +44,8 @@ def update_known_candidates(
         generations = {node.name: node.generation for node in candidates}
         # Time alone repairs nothing, so a node expires only while the election has a spare leader without it.
         has_spare = sum(node.contends for node in candidates) > 1
-        absent = (name for name in before if name not in live and (name in seen_today or not has_spare))
+        absent = [name for name in before if name not in live and (name in seen_ms_ago or not has_spare)]
+        absent.sort(key=lambda name: seen_ms_ago.get(name, math.inf))  # a full list keeps the most recent
         generations |= {name: before[name] for name in absent}
         if len(generations) > 1:  # a single candidate can miss nobody
             updated[election] = dict(list(generations.items())[:MAX_CANDIDATES])

@@ -11,7 +11,7 @@ def rank_nodes(state: ClusterState, names: Collection[str], election: str) -> li
     A node must be alive and reach a majority of Redis servers. The leader comes first, then the other
     participants. For cluster-wide problems, `election` is empty and the first election by name is used.
     """
-    nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
+    nodes = [n for n in state.view.nodes if n.name in state.alive and n.name in names and n.sees_majority]
     election = election or min((name for node in nodes for name in node.roles), default="")
     nodes.sort(key=lambda node: (node.roles.get(election) != "holder", election not in node.roles, node.name))
     return [node.name for node in nodes]

@@ -74,9 +74,10 @@ class LeadershipHistoryRecorder:
                     term=holder.term,
                     holder=holder.node,
                 )
-        for node, (_, entry) in self._registry.nodes().items():
-            if self._processed_entries.get(node) is not entry:
-                self._processed_entries[node] = entry
+        processed = self._processed_entries
+        self._processed_entries = {node: entry for node, (_, entry) in self._registry.nodes().items()}
+        for node, entry in self._processed_entries.items():
+            if processed.get(node) is not entry:
                 for end in entry.ended:
                     self._history.record_reported_end(node, end, now)
 

@@ -5,6 +5,8 @@ Registrations carry only a digest, so nodes with the same crontabs fetch nothing
 
 import asyncio
 import contextlib
+import math
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -24,7 +26,7 @@ from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 SYNC_INTERVAL_LEASES = 6
 """How often to restore a lost inventory and to delete unused ones."""
 MAX_CACHED_BYTES = 8_000_000
-"""The limit for other nodes' encoded inventories together. Further ones remain unknown."""
+"""The limit for other nodes' encoded inventories together. The most recently seen nodes come first."""
 
 
 class ClusterCrontabInventory:
@@ -99,12 +101,34 @@ class ClusterCrontabInventory:
         if own := self._local.current.status.digest:
             publish = partial(store.publish, own, self._local.text, self._digests)
             await worker.instance.exchange_bulk(publish, timeout_ns)
-        for digest in self._digests - self._cache.keys():
-            if sum(size for _, size in self._cache.values()) >= MAX_CACHED_BYTES:
+        for digest in sorted(self._digests - self._cache.keys(), key=self._silences_ns().__getitem__):
+            if not self._make_room(digest):
                 return
             if text := await worker.instance.exchange_bulk(partial(store.fetch, digest), timeout_ns):
                 self._cache[digest] = decode_inventory(text), len(text)
                 self._rebuild()
+
+    def _silences_ns(self) -> defaultdict[str, float]:
+        """Return for how long no node with each digest has been alive. It is 0 for a live node's."""
+        silences, now = defaultdict[str, float](lambda: math.inf), clock.now_ns()
+        for seen_at, entry in self._registry.nodes().values():
+            if entry.cron:
+                silence_ns = max(0, now - seen_at - self._lease_ns)
+                silences[entry.cron.digest] = min(silences[entry.cron.digest], silence_ns)
+        return silences
+
+    def _make_room(self, digest: str) -> bool:
+        """Evict the inventories of nodes that died earlier, if necessary; return whether there is room."""
+        while sum(size for _, size in self._cache.values()) >= MAX_CACHED_BYTES:
+            silences = self._silences_ns()
+            oldest = max((each for each, (_, size) in self._cache.items() if size), key=silences.__getitem__)
+            if silences[oldest] <= silences[digest] + self._lease_ns:  # each server has slightly other times
+                return False
+            del self._cache[oldest]
+            # Otherwise `_resolve` would keep the evicted lines in memory.
+            self._nodes = {name: node for name, node in self._nodes.items() if node.status.digest != oldest}
+            self._rebuild()
+        return True
 
     def _rebuild(self) -> None:
         own = self._local.current

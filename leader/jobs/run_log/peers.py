@@ -10,6 +10,7 @@ import asyncio
 import json
 import zlib
 from base64 import b64decode, b64encode
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext, suppress
 from secrets import token_hex
@@ -34,6 +35,7 @@ MAX_MESSAGE_CHARS, MAX_JSON_BYTES = 8192, 65_536
 MAX_ERROR_CHARS = 300
 MAX_QUEUED_REQUESTS = 64
 REPLY_TIMEOUT_S = 2.5
+MAX_SILENT_NODES = 1000
 MAX_TURN_S = 0.25
 """How long a request waits for its reply before requests to other nodes may follow."""
 
@@ -56,8 +58,8 @@ class PeerChannel:
         self._awaited_replies: dict[str, asyncio.Future[Content]] = {}
         self._turn = asyncio.Lock()
         self._node_turns = WeakValueDictionary[str, asyncio.Lock]()
-        self._silent_nodes: set[str] = set()
-        """The nodes that have not replied to their last request."""
+        self._silent_nodes = deque[str](maxlen=MAX_SILENT_NODES)
+        """The latest nodes that have not replied to their last request. Some never return."""
         self._next_request_ns = 0
         self._last_working_server = ""
 
@@ -121,11 +123,13 @@ class PeerChannel:
             async with asyncio.timeout_at(deadline):
                 if not await _publish(server, node, message):
                     return None
-                self._silent_nodes.add(node)
+                if node not in self._silent_nodes:
+                    self._silent_nodes.append(node)
                 await asyncio.wait([reply], timeout=MAX_TURN_S)
         async with asyncio.timeout_at(deadline):
             content = await reply
-        self._silent_nodes.discard(node)
+        if node in self._silent_nodes:
+            self._silent_nodes.remove(node)
         self._next_request_ns = clock.now_ns() + _pause_ns(sent_ns)
         return content
 

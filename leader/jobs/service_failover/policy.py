@@ -141,7 +141,8 @@ class ServiceHandoverPolicy:
 
     def on_handover(self, successor: str, now: Instant) -> None:
         """Record that the proposal is being carried out."""
-        self._named_at[successor] = now
+        recent = {node: at for node, at in self._named_at.items() if now - at < RETRY_SUCCESSOR_NS}
+        self._named_at = recent | {successor: now}
 
     def observe(self, observed: ServiceObservation, now: Instant, wall_ms: int) -> None:
         """Update `reports`, `unsuitable_nodes` and `proposal`. Call this after each change."""

@@ -19,6 +19,11 @@ A, B, C = (LiveNode(name, 1, {"default": 1}, contends=True) for name in "abc")
 KNOWN = {"default": {"a": 1, "b": 1, "c": 1}}
 
 
+def seen(names: str) -> dict[str, int]:
+    """Return the time since each of these nodes was last seen."""
+    return dict.fromkeys(names, 0)
+
+
 @pytest.mark.parametrize(
     ("live", "seen_today", "expected"),
     [
@@ -33,33 +38,40 @@ KNOWN = {"default": {"a": 1, "b": 1, "c": 1}}
 )
 def test_absent_node_expires_only_while_there_is_a_spare(live, seen_today, expected) -> None:
     """A live node that is no candidate is dropped at once."""
-    assert update_known_candidates(KNOWN, live, set(seen_today)) == {"default": dict.fromkeys(expected, 1)}
+    assert update_known_candidates(KNOWN, live, seen(seen_today)) == {"default": dict.fromkeys(expected, 1)}
 
 
 def test_absent_node_keeps_its_generation() -> None:
     """That shows that it has missed a quorum change."""
-    updated = update_known_candidates(KNOWN, [A._replace(generation=3)], set("abc"))
+    updated = update_known_candidates(KNOWN, [A._replace(generation=3)], seen("abc"))
     assert updated == {"default": {"a": 3, "b": 1, "c": 1}}
 
 
 def test_single_candidate_is_not_recorded() -> None:
     """Its observer is no candidate."""
-    assert update_known_candidates({}, [A, B._replace(priorities={"default": 0})], set("ab")) == {}
+    assert update_known_candidates({}, [A, B._replace(priorities={"default": 0})], seen("ab")) == {}
 
 
 def test_full_record_ignores_new_nodes_and_prefers_live_ones() -> None:
     """A large cluster would otherwise rewrite it for each node."""
     live = [A._replace(name=f"n{number}") for number in range(MAX_CANDIDATES)]
-    known = update_known_candidates({}, live, ())
-    assert update_known_candidates(known, [A, *live], ()) == known
-    assert update_known_candidates(known, [A, *live[1:]], {"n0"})["default"].keys() & {"a", "n0"} == {"a"}
+    known = update_known_candidates({}, live, {})
+    assert update_known_candidates(known, [A, *live], {}) == known
+    assert update_known_candidates(known, [A, *live[1:]], {"n0": 0})["default"].keys() & {"a", "n0"} == {"a"}
+
+
+def test_full_record_drops_the_least_recently_seen_node() -> None:
+    """The order in which the record lists its nodes says nothing about when they died."""
+    seen_ms_ago = {f"n{number}": 9000 - number for number in range(MAX_CANDIDATES)}
+    updated = update_known_candidates({"default": dict.fromkeys(seen_ms_ago, 1)}, [A], seen_ms_ago)
+    assert updated["default"].keys() == seen_ms_ago.keys() - {"n0"} | {"a"}
 
 
 def test_largest_record_can_be_stored() -> None:
     """All names have the maximum length."""
     names = [str(number).rjust(MAX_NAME_LENGTH, "x") for number in range(2 * MAX_ELECTIONS)]
     live = [LiveNode(name, MAX_NUMBER, dict.fromkeys(names, 1), contends=True) for name in names[:20]]
-    record = KNOWN_CANDIDATES_SCHEMA.encode(update_known_candidates({}, live, ()))
+    record = KNOWN_CANDIDATES_SCHEMA.encode(update_known_candidates({}, live, {}))
     assert len(json.dumps(record, separators=(",", ":"))) <= KNOWN_CANDIDATES_SCHEMA.max_chars
 
 
