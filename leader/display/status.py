@@ -31,6 +31,9 @@ from leader.display.formatting import (
 from leader.display.local_time import time_cell
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
 
+MAX_SILENT_ROWS = 20
+"""The table of nodes shows only the most recently seen. Crashed replicas can leave a thousand names."""
+
 
 def status_report(view: ClusterStatusView) -> list[OutputPart]:
     """Build the report on elections, Redis servers and nodes as one node sees them."""
@@ -221,7 +224,9 @@ def node_table(view: ClusterStatusView) -> TableData:
         TableColumn("DISK FREE", rank=6, min_width=9),
         TableColumn("REASON", is_note=True),
     )
-    for node in view.nodes:
+    silent = sorted((n for n in view.nodes if n.seen_ms_ago >= view.lease_ms), key=lambda n: n.seen_ms_ago)
+    hidden = {node.name for node in silent[MAX_SILENT_ROWS:] if node.name != view.node}
+    for node in (each for each in view.nodes if each.name not in hidden):
         table.add_row(
             cell(node.name, "bold" if node.name == view.node else ""),
             _led_elections_cell(node.roles) if several else role_cell(node.roles.get(only, "")),
@@ -232,6 +237,10 @@ def node_table(view: ClusterStatusView) -> TableData:
             *_vitals(node.vitals),
             time_cell(node.reason, "yellow"),
         )
+    if hidden:
+        remark = cell("`leader status --json` lists them", "dim")
+        state = cell(NodeEligibilityState.SILENT, "dim")
+        table.add_row(cell(f"{len(hidden)} more", "dim"), cell(""), state, *[cell("")] * 6, remark)
     return table
 
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from leader.base.snapshot import ClusterStatusView, ElectionView
 from leader.display.election import election_report
-from leader.display.status import status_report
+from leader.display.status import MAX_SILENT_ROWS, status_report
 from leader.display.table import format_plain
 from tests.unit.display.examples import CLUSTER, DEFAULT, PAST, PAUSE, REPORTS, node
 
@@ -78,6 +78,15 @@ def test_node_row_shows_state_and_reason_that_prevent_leading() -> None:
     ):
         shown = row(status_text(replace(CLUSTER, nodes=(bad,))), "web-9")
         assert (shown[2], shown[-1]) == (state, bad.reason or "-")
+
+
+def test_node_table_lists_only_the_most_recently_seen_silent_nodes() -> None:
+    """The last row counts the others."""
+    live = CLUSTER.nodes[0]
+    dead = [replace(live, name=f"x{n:02}", seen_ms_ago=9_000_000 - n) for n in range(MAX_SILENT_ROWS + 2)]
+    text = status_text(replace(CLUSTER, nodes=(*dead, live)))
+    assert [each.name for each in (*dead, live) if f"\n{each.name} " not in text] == ["x00", "x01"]
+    assert row(text, "2 more")[-1] == "`leader status --json` lists them"
 
 
 def test_unmeasured_vitals_are_shown_as_dashes() -> None:
