@@ -40,6 +40,15 @@ def test_clone_is_not_chosen_on_a_patch_day(cluster):
     assert set(cluster.job("pay").nodes) <= {"a", "b"}
 
 
+def test_clone_is_not_chosen_in_a_quick_rolling_restart(cluster):
+    """The other original has been running for less than a lease."""
+    originals = start_with_clones(cluster, CLONES[:1], crontab="")
+    for _ in range(3):
+        cluster.leader().restart_agent()
+        cluster.wait(seconds=7)
+        assert cluster.leader() in originals
+
+
 def test_clone_is_not_elected_after_a_crash(cluster):
     """No successor is named then."""
     originals = start_with_clones(cluster, crontab="")

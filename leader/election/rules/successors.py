@@ -148,7 +148,7 @@ class SuccessorSelector:
     def _eligible(self) -> list[CandidateNode]:
         """Return the nodes that can lead.
 
-        Those that rank last, are unsuitable or may have stopped are a last resort.
+        Those that rank last, are unsuitable, may have stopped or are copies are a last resort.
         """
         eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
         preferred = [candidate for candidate in eligible if not candidate.ranks_last] or eligible
@@ -160,7 +160,10 @@ class SuccessorSelector:
         # as eligible. If b named a, then c would wait a tenth of the lease for a node that has gone.
         # But a may only have stepped down, so it remains the choice if every other node is about to leave.
         running = [candidate for candidate in suitable if candidate.node not in self.possibly_stopped]
-        return running if any(not candidate.leaves for candidate in running) else suitable
+        running = running if any(not candidate.leaves for candidate in running) else suitable
+        # A copy's low priority is not enough. After a rolling restart, no other node may be `ready` yet.
+        originals = [candidate for candidate in running if not candidate.is_copy]
+        return originals if any(not candidate.leaves for candidate in originals) else running
 
     def named(self, node: str) -> SuccessorChoice:
         """Select `node` as the next leader, or return the reason why it cannot take over."""

@@ -3,7 +3,7 @@
 Such a user must not harm others. If their lines counted like root's, they could choose the leader by
 installing one there, or hide that root's crontab has vanished from the leader. So personal lines count only
 if every candidate has one and none has any other. Their owners then decide only whether the leadership
-leaves a dead cron.
+leaves a dead cron or a full disk.
 """
 
 from collections.abc import Sequence

@@ -2,7 +2,7 @@
 
 1. No guarded run starts twice.
 2. Each due run starts once and succeeds, or an alert covers it. It must start if any node has no fault
-   around its due time. After the repair, jobs start again.
+   around its due time, and then not on a clone or a full disk. After the repair, jobs start again.
 3. While jobs cannot start, alerts cannot be sent, or no node could take over, the verdict is not OK for
    longer than the documented delay, and no such job is shown as fine. A node is no spare if it is
    unhealthy, or paused without `--for`.
@@ -46,6 +46,7 @@ MISSED_DELAY_MS = 2 * MINUTE_MS + 30 * SECOND_MS
 """A run that no node called is missed after two minutes, at the next of four checks per minute."""
 CALLS_END_MS = 45 * SECOND_MS
 """No call of a run waits beyond this."""
+DISK_RECOVERY_MS = 11 * MINUTE_MS
 FAULTS_THAT_PREVENT_A_START = Fault.CRON, Fault.CRONTAB, Fault.NO_MAJORITY, Fault.INELIGIBLE
 CANARY_ONLY = re.compile(rf"{CANARY} (failed|has recovered).*")
 
@@ -125,7 +126,13 @@ class PromiseChecker:
 
     def _excuse_for_loss(self, job: str, due_ms: int) -> Limit | None:
         """Return the exception by which a run may be lost although another node could start it, if any."""
-        if job == CATCH_UP_JOB and self._has_leader_fault(Fault.DISK, due_ms):
+        were_all_full = self.faults.affects_all(Fault.DISK, due_ms, due_ms)
+        is_too_new = not self._has_leader_fault(Fault.DISK, due_ms - MINUTE_MS)
+        if (
+            job == CATCH_UP_JOB
+            and self._has_leader_fault(Fault.DISK, due_ms)
+            and (were_all_full or is_too_new)
+        ):
             return Limit.FULL_DISK
         has_file = not self._has_leader_fault(Fault.NO_CRONTAB, due_ms)
         if has_file and self._has_leader_fault(Fault.CRONTAB, due_ms):
@@ -164,6 +171,7 @@ class PromiseChecker:
         return [
             *self._repeated_runs(),
             *self._needlessly_lost_runs(),
+            *self._runs_on_wrong_nodes(),
             *self._displays.violations,
             *self.outstanding(),
             *self._wrong_notifications(max_notifications),
@@ -195,6 +203,16 @@ class PromiseChecker:
                 able = self.faults.nodes_without(FAULTS_THAT_PREVENT_A_START, *period)
                 if able and not self._excuse_for_loss(job, due_ms):
                     yield Violation(Rule.NOT_STARTED, job, _time(due_ms))
+
+    def _runs_on_wrong_nodes(self) -> Iterator[Violation]:
+        members = {machine.name for machine in self._cluster.machines}
+        for start in self._starts("sync"):
+            period = start.at_ms - MINUTE_MS, start.at_ms
+            able = self.faults.nodes_without(FAULTS_THAT_PREVENT_A_START, *period)
+            better = able - self.faults.nodes_with(Fault.DISK, start.at_ms - DISK_RECOVERY_MS, start.at_ms)
+            is_full = all(start.node in self.faults.nodes_with(Fault.DISK, at_ms, at_ms) for at_ms in period)
+            if (is_full and better) or (start.node not in members and able):
+                yield Violation(Rule.WRONG_NODE, start.node, start.time)
 
     def outstanding(self) -> Iterator[Violation]:
         """Yield the violations that a later start or notification can still remove."""

@@ -21,10 +21,12 @@ class Fault(Enum):
     FREEZE = "the agent is frozen"
     CONFIGURATION = "the configuration file is damaged"
     DISK = "the disk is full"
+    MOVED = "the node uses other Redis databases than a candidate that has not moved"
+    NAMESAKE = "another machine has the same name"
     ALERT_COMMAND = "the alert command fails"
     SERVER = "a Redis server is out of reach, or has just lost its data"
     NO_MAJORITY = "most Redis servers are out of reach, or have just lost their data"
-    INELIGIBLE = "the node is paused or unhealthy, or its agent does not respond"
+    INELIGIBLE = "the node is paused, unhealthy or moved, or its agent does not respond"
     NO_CANDIDATE = "no node can lead"
     NO_SPARE = "at most one node can lead, and pauses with an end are not the only cause"
 
@@ -82,6 +84,8 @@ def _find_faults(machine) -> list[Fault]:
         Fault.FREEZE: machine.agent.is_running and machine.agent.is_suspended,
         Fault.CONFIGURATION: machine.config.read_text() != machine.settings.text(machine.name),
         Fault.DISK: machine.is_disk_full,
+        Fault.MOVED: _has_moved_away(machine),
+        Fault.NAMESAKE: machine.namesake is not None,
         Fault.ALERT_COMMAND: cluster.alerts.refuses(machine),
         Fault.SERVER: len(usable) < len(cluster.servers),
         Fault.NO_MAJORITY: 2 * len(usable) <= len(cluster.servers),
@@ -94,6 +98,16 @@ def _find_faults(machine) -> list[Fault]:
 
 def is_candidate(machine) -> bool:
     """Return whether a machine can lead, now or when its pause ends by itself."""
+    return _is_eligible(machine) and not _has_moved_away(machine)
+
+
+def _has_moved_away(machine) -> bool:
+    original = machine.cluster.settings.urls
+    stayers = (it for it in machine.cluster.machines if it.settings.urls == original)
+    return machine.settings.urls != original and any(map(_is_eligible, stayers))
+
+
+def _is_eligible(machine) -> bool:
     needs_resume = machine.is_paused and not machine.pause_duration
     is_unhealthy = FAILING_HEALTH_CHECK in machine.settings.more
     return machine.is_agent_responsive and not needs_resume and not is_unhealthy

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from tests.virtual.accidents.workload import FAILING_HEALTH_CHECK, GUARD
+from tests.virtual.origin_helpers import bake_image, launch, move, on_other_database
 
 SPACING_S = 7
 """The time between two machines' turns in routine work."""
@@ -219,6 +220,50 @@ def full_disk(_cluster, machines):
     yield
     for machine in machines:
         machine.is_disk_full = False
+
+
+@accident(Target.LEADER, max_notifications=2)
+def moved_node(cluster, machines):
+    """A rolling deploy of another Redis database gets only this far, and is rolled back. It drains each node."""
+
+    def deploy(machine, settings) -> None:
+        machine.output_of("leader pause --drain")
+        move(machine, settings)
+        machine.output_of("leader resume")
+
+    moved = on_other_database(cluster)
+    return _each(machines, lambda it: deploy(it, moved), lambda it: deploy(it, cluster.settings))
+
+
+@accident(Target.LEADER, max_notifications=0)
+def staging_clone(cluster, machines):
+    """Staging boots from images of these machines. Later, their agents are restarted in turn."""
+    clones = [launch(cluster, f"stage{it.name[-1]}", bake_image(it)) for it in machines]
+    for clone in clones:
+        cluster.machines.remove(clone)
+    yield "02:01"
+    for machine in machines:
+        machine.restart_agent()
+        cluster.wait(seconds=SPACING_S)
+    yield
+    for clone in clones:
+        clone.shut_down()
+
+
+@accident(Target.LEADER, max_notifications=2)
+def namesake(cluster, machines):
+    """New machines keep the host names of these."""
+    for machine in machines:
+        twin = machine.namesake = cluster.install_machine(f"twin-{machine}")
+        cluster.machines.remove(twin)
+        twin.name = machine.name
+        twin.configure(cluster.settings)
+        twin.start_agent()
+    yield
+    for machine in machines:
+        machine.namesake.output_of("leader pause --drain")
+        machine.namesake.shut_down()
+        machine.namesake = None
 
 
 @accident(Target.ALL, max_notifications=2)

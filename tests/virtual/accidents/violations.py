@@ -9,6 +9,7 @@ class Rule(StrEnum):
 
     REPEATED = "a guarded run started twice"
     NOT_STARTED = "a run did not start, although a node was able to start it"
+    WRONG_NODE = "a run started on a clone or a full disk, although a better node was able to start it"
     UNREPORTED = "no alert named a run that was lost, repeated or failed"
     NOT_RESUMED = "jobs did not start after the repair"
     OK_WITHOUT_JOBS = "the verdict was OK while jobs could not start"
