@@ -8,7 +8,7 @@ early enough to prevent that, so the line must change.
 import re
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import islice, takewhile
+from itertools import takewhile
 
 from leader.base.shell_parser import (
     CompoundShellCommand,
@@ -18,7 +18,7 @@ from leader.base.shell_parser import (
     tokenize,
 )
 from leader.doctor.cron_call_rules import wrap_in_shell
-from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 from leader.jobs.crontab.guard_coverage import executed_commands
 from leader.jobs.crontab.guarded_lines import (
     GUARDS,
@@ -37,6 +37,8 @@ BASH_TRUNCATING_REDIRECT = re.compile(r">&(?!\d*-?$)(?P<file>.+)")
 """Under dash, `>& FILE` is a syntax error, which another rule reports."""
 STREAM = re.compile(r"/dev/.*|/proc/[^/]+/fd/.*")
 """Targets with no content to lose. A container's jobs write to /proc/1/fd/1."""
+LOG_FILE = re.compile(r"(?<![a-z])logs?(?![a-z])|\.(?:err|out)\W*$", re.IGNORECASE)
+"""Losing a log is only a warning. Many working crontabs have such a line, and must still deploy."""
 APPEND_OPTION = re.compile(r"-[a-z]*a[a-z]*|--append")
 
 
@@ -54,14 +56,19 @@ def check_truncated_files(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             for command in _output_commands(script, script.tree, on_follower)
             for file in _truncated_files(command, is_dash=is_dash)
         )
-        for script, command, file in islice(truncations, 1):
+        for script, command, file in sorted(truncations, key=lambda each: _is_log(each[2]))[:1]:
             summary = f"every node empties {file}, even if it does not run the job"
             impact = "on shared storage, a follower can erase the leader's output"
             edits = _move_inside_guard(line, script, command, is_dash=is_dash)
             remedy = "" if edits else _advice(script, command)
+            severity = WARNING if _is_log(file) else CRITICAL
             yield CrontabProblem(
-                WARNING, "crontab-truncates", line.entry.number, summary, impact, remedy, edits
+                severity, "crontab-truncates", line.entry.number, summary, impact, remedy, edits
             )
+
+
+def _is_log(file: str) -> bool:
+    return LOG_FILE.search(file) is not None
 
 
 def _output_commands(

@@ -61,7 +61,7 @@ ADVISORY_RULES = {
     cron_job_rules.check_cleanup_jobs,
     *cron_claim_rules.RULES,
 }
-"""Rules that report nothing critical. The agent's scan skips them, because its CPU time is limited."""
+"""Rules whose findings raise no alert. The agent's scan skips them, because its CPU time is limited."""
 SYSTEM_CRON_RULES = {
     cron_file_rules.check_file_name,
     cron_file_rules.check_permissions,

@@ -162,12 +162,22 @@ def test_line_under_leader_once_is_reported_only_if_it_has_its_own_guard():
     assert len(findings_of("leader once dump -- job > out", ONCE)) == 1
 
 
-def test_truncated_file_is_a_warning_without_an_alert():
-    """On a local disk, the line works."""
-    line = "leader once dump -- job > out"
+@pytest.mark.parametrize(
+    ("redirects", "severity"),
+    [
+        ("> /srv/catalog.sql", FindingSeverity.CRITICAL),
+        ("> /srv/logins.csv", FindingSeverity.CRITICAL),
+        ("2> dump.log > dump.sql", FindingSeverity.CRITICAL),
+        ("> /var/log/dump", FindingSeverity.WARNING),
+        ("> dump.log 2> dump.err", FindingSeverity.WARNING),
+    ],
+)
+def test_truncated_file_is_critical_unless_it_is_a_log_and_raises_no_alert(redirects, severity):
+    """The job itself runs."""
+    line = f"leader once dump -- job {redirects}"
     (finding,) = findings_of(line)
-    assert finding.severity is FindingSeverity.WARNING
-    assert corrected(finding) == "leader once dump -c 'job > out'"
+    assert finding.severity is severity
+    assert corrected(finding) == f"leader once dump -c 'job {redirects}'"
     assert critical_problems(load_crontab("/etc/cron.d/jobs", f"{EVERY}root {line}\n", HOST, ())) == []
 
 
