@@ -112,6 +112,7 @@ PROCESS = [
     "e2e/test_output_upload.py",
     "e2e/test_run.py",
     "e2e/test_service_requests.py",
+    "e2e/test_truncated_scripts.py",
     "integration/test_lease_files.py",
     "integration/test_library.py",
     "integration/test_library_once.py",
