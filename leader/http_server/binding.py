@@ -194,6 +194,8 @@ ALL_ADDRESSES = "::"
 
 KEEPALIVE_TIMEOUT_S = 30
 """Idle time before TCP keepalive probes start, and the timeout for unacknowledged probes or data."""
+TCP_USER_TIMEOUT = 18
+"""From Linux's linux/tcp.h. A Python that was built with old headers lacks this name."""
 PROBE_S = 10
 IP_FREEBIND = 15
 """Allows binding to an address that the machine lacks, also for IPv6. Source: ip(7) and linux/in.h."""
@@ -398,6 +400,6 @@ def enable_keepalive(listening: socket.socket) -> None:
         (socket.TCP_KEEPIDLE, KEEPALIVE_TIMEOUT_S),
         (socket.TCP_KEEPINTVL, PROBE_S),
         (socket.TCP_KEEPCNT, KEEPALIVE_TIMEOUT_S // PROBE_S),
-        (socket.TCP_USER_TIMEOUT, KEEPALIVE_TIMEOUT_S * 1000),
+        (TCP_USER_TIMEOUT, KEEPALIVE_TIMEOUT_S * 1000),
     ):
         listening.setsockopt(socket.IPPROTO_TCP, option, value)

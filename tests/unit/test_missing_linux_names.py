@@ -7,10 +7,11 @@ from pathlib import Path
 from tests.support.node import PROJECT
 
 REMOVE_NAMES = """
-import fcntl, os
+import fcntl, os, socket
 vars(os).pop("O_PATH", None)
 vars(fcntl).pop("F_OFD_GETLK", None)
 vars(fcntl).pop("F_OFD_SETLK", None)
+vars(socket).pop("TCP_USER_TIMEOUT", None)
 """
 
 
@@ -34,4 +35,14 @@ def test_service_lock_admits_one_copy_without_the_fcntl_names(tmp_path: Path) ->
 from leader.guards.service_lock import ServiceLock
 locks = [ServiceLock("{tmp_path}/socket", "default", "worker") for _ in range(2)]
 assert [lock.try_acquire() for lock in locks] == [True, False]
+""")
+
+
+def test_http_port_gets_its_timeout_without_the_socket_name() -> None:
+    """The agent would otherwise fail to open `[api] listen`."""
+    run_without_names("""
+from leader.http_server.binding import KEEPALIVE_TIMEOUT_S, enable_keepalive
+with socket.socket() as listening:
+    enable_keepalive(listening)
+    assert listening.getsockopt(socket.IPPROTO_TCP, 18) == KEEPALIVE_TIMEOUT_S * 1000
 """)
