@@ -7,7 +7,7 @@ from tests.unit.doctor.test_crontab_pitfalls import diagnose
 
 DAILY = "0 6 * * * "
 RETRYING = "leader once a --retries 2 -c 'job'"
-REDIRECT, TRUNCATES = "warning retry-redirect", "warning truncates"
+REDIRECT, TRUNCATES = "warning retry-redirect", "critical truncates"
 
 
 @pytest.mark.parametrize(

@@ -224,7 +224,7 @@ def full_disk(_cluster, machines):
 
 @accident(Target.LEADER, max_notifications=2)
 def moved_node(cluster, machines):
-    """A rolling deploy of another Redis database gets only this far, and is rolled back. It drains each node."""
+    """A rolling deploy of another Redis database, with drains, gets only this far, and is rolled back."""
 
     def deploy(machine, settings) -> None:
         machine.output_of("leader pause --drain")
