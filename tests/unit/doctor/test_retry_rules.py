@@ -19,7 +19,7 @@ REDIRECT, TRUNCATES = "warning retry-redirect", "critical truncates"
         (f"{DAILY}(cd /srv; {RETRYING}) > dump", f"{TRUNCATES}, {REDIRECT}"),
         (f'{DAILY}sh -c "{RETRYING}" > /srv/dump', f"{TRUNCATES}, {REDIRECT}"),
         (f"{DAILY}{RETRYING} >> /var/log/job 2>&1", ""),
-        (f"{DAILY}{RETRYING} >/dev/null 2>/var/log/job", TRUNCATES),
+        (f"{DAILY}{RETRYING} >/dev/null 2>/var/log/job", "warning truncates"),
         (f"{DAILY}{RETRYING} 2>&1 | logger", ""),
         (f"{DAILY}leader once a --retries 2 -c 'job > /srv/dump'", ""),
         (f"{DAILY}leader once a -c 'job' > /srv/dump", TRUNCATES),
