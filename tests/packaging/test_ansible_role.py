@@ -93,6 +93,18 @@ def test_role_installs_node_and_keeps_leadership_on_config_change(target: Target
 
 
 @pytest.mark.slow
+def test_role_renames_a_cluster_while_another_node_still_leads_the_old_one(target: Target) -> None:
+    """The play updates one node at a time, so a failure here would never let the other node follow."""
+    target.play()
+    node = "LEADER_NODE=other LEADER_RUNTIME_DIR=/run/other LEADER_STATE_DIR=/var/lib/other"
+    target.machine.do(f"systemd-run --unit other env {node} leader agent --config {FILE}")
+    until(lambda: " other" in target.machine.run("leader status").output, "the other node has joined")
+    assert target.play(leader_cluster="shop") == 2
+    assert "the former cluster still runs on other" in target.machine.run("leader health").output
+    target.machine.do("systemctl stop other; leader wait --timeout 60s")
+
+
+@pytest.mark.slow
 def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> None:
     """It stops until its variables have the new values."""
 

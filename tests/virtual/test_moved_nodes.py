@@ -50,6 +50,8 @@ def test_moved_node_stands_aside_with_one_alert_until_the_other_follows(cluster,
     assert f"the former cluster still runs on {old}" in problem
     assert moved.run("leader health").result == 1
     assert moved.request("/readyz")[0] == 200
+    assert "the former cluster still runs" in moved.output_of("leader wait --any --timeout 5s")
+    assert moved.run("leader wait --timeout 5s").result == 1
     assert "fails its health check" not in moved.terminal_output("leader status")
 
     cluster.wait_until("02:04:50")
