@@ -134,9 +134,7 @@ class NodeRegistryEntryBuilder:
         is_sync_failing = bool(self.records.sync_problem)
         # A node that has never read the alerts raises none, so the others must choose another sender.
         can_send = self.records.has_synced or not is_sync_failing
-        unhealthy_reason = self.eligibility.unhealthy_reason
-        if not unhealthy_reason and any(elector.disk_fails(now) for elector in self.electors.values()):
-            unhealthy_reason = UNSAVED_TERM
+        unhealthy_reason = describe_unfitness(self.eligibility, self.electors.values(), now)
         return NodeRegistryEntry(
             node=self.config.node.name,
             version=__version__,
@@ -195,6 +193,12 @@ class NodeRegistryEntryBuilder:
         if self._vitals is None or now - self._vitals_at > vitals_interval_ns(len(self.registry.nodes())):
             self._vitals, self._vitals_at = self.health_checker.vitals, now
         return self._vitals
+
+
+def describe_unfitness(eligibility: EligibilityTracker, electors: Iterable[Elector], now: Instant) -> str:
+    """Return why this node is unhealthy, or "". That includes being unable to save a term (R9)."""
+    cannot_save = any(elector.disk_fails(now) for elector in electors)
+    return eligibility.unhealthy_reason or (UNSAVED_TERM if cannot_save else "")
 
 
 def clock_ahead_ms(workers: Iterable[RedisElectionWorker]) -> int | None:

@@ -62,6 +62,7 @@ def test_full_disk_prevents_election_until_space_is_freed(
         assert "No space left on device" in told[0]
         assert "free up space" in told[0]
         assert node.run("health", "--ready").output == "not ready: the state directory cannot be written\n"
+        assert "the state directory cannot be written" in node.run("health").output
         until(lambda: "unfit" in node.run("status").output, "the status does not call the node ready")
         obstacle.unlink()
         until(lambda: node.leads("full"), "the node leads")
