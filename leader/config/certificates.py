@@ -22,12 +22,13 @@ _DER = b"\x30"
 class TlsFileError(Exception):
     """A TLS file is invalid. `key` is its setting under [quorum.tls], and `rule` describes the fault."""
 
-    def __init__(self, key: str, path: str, rule: str, *, is_empty: bool = False) -> None:
+    def __init__(self, key: str, path: str, rule: str, *, is_temporary: bool = False) -> None:
         super().__init__(f"{path} {rule}")
         self.key = key
         self.path = path
         self.rule = rule
-        self.is_empty = is_empty
+        self.is_temporary = is_temporary
+        """Whether the file may only be in the middle of a deploy."""
 
 
 def client_context(
@@ -92,7 +93,8 @@ def _load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
         context.load_cert_chain(cert_file, key_file or None, refuse_passphrase)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            raise TlsFileError(*key_source, f"holds a key that does not match {cert_file}") from error
+            rule = f"holds a key that does not match {cert_file}"
+            raise TlsFileError(*key_source, rule, is_temporary=True) from error  # a renewal writes two files
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cert_file)
         except ssl.SSLError:
@@ -124,7 +126,7 @@ def _check_kind(key: str, path: str, wanted: re.Pattern[bytes]) -> None:
         found = f": if it is DER, `openssl {command} -inform der -in {path}` turns it into PEM"
     else:
         found = ""
-    raise TlsFileError(key, path, f"holds no {expected} in PEM{found}", is_empty=not content.strip())
+    raise TlsFileError(key, path, f"holds no {expected} in PEM{found}", is_temporary=not content.strip())
 
 
 def _unreadable(error: OSError) -> str:

@@ -195,7 +195,7 @@ def from_document(
     table.reject_unknown_keys()
     if diagnostics.problems:
         raise ConfigurationError(
-            diagnostics.problems, is_temporary=diagnostics.absent_files == len(diagnostics.problems)
+            diagnostics.problems, is_temporary=diagnostics.temporary_problems == len(diagnostics.problems)
         )
     return Config(
         cluster=cluster,
@@ -240,7 +240,8 @@ def _read_text(path: str) -> str:
         ) from None
     except OSError as error:
         raise ConfigurationError(
-            f"{path} cannot be read ({error.strerror}): it {rules.unreadable_file_rule(error)}"
+            f"{path} cannot be read ({error.strerror}): it {rules.unreadable_file_rule(error)}",
+            is_temporary=isinstance(error, PermissionError),  # a deploy may not have set its group yet
         ) from None
     except UnicodeDecodeError as error:
         raise ConfigurationError(

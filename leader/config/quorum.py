@@ -17,7 +17,7 @@ from leader.config.certificates import TlsFileError, client_context
 from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
 from leader.config.redaction import redact_value
 from leader.config.secrets import read_password, warn_if_exposed
-from leader.config.table import ConfigDiagnostics, MissingFileError, TomlTableReader
+from leader.config.table import ConfigDiagnostics, TomlTableReader, UnavailableFileError
 
 DEFAULT_LEASE_MS = 10_000
 MIN_LEASE_MS = 1_000
@@ -279,7 +279,7 @@ def _check_tls(tls: TlsConfig, diagnostics: ConfigDiagnostics) -> None:
         client_context(tls.ca_file, tls.cert_file, tls.key_file if tls.cert_file else "", tls.pinned_file)
     except TlsFileError as error:
         diagnostics.add_value_error(
-            f"quorum.tls.{error.key}", error.path, error.rule, is_absent_file=error.is_empty
+            f"quorum.tls.{error.key}", error.path, error.rule, is_temporary=error.is_temporary
         )
 
 
@@ -296,7 +296,8 @@ def _check_unverified_servers(quorum: QuorumConfig, diagnostics: ConfigDiagnosti
 def _readable_file(value: object) -> str:
     path = rules.absolute_path(value)
     if not may_exist(path):
-        raise MissingFileError("must be a file, and does not exist")
+        raise UnavailableFileError("must be a file, and does not exist")
     if not os.access(path, os.R_OK, effective_ids=True) or not Path(path).is_file():
-        raise ValueError(f"must be a file that {rules.describe_current_user()} can read")
+        rule = f"must be a file that {rules.describe_current_user()} can read"
+        raise ValueError(rule) if os.path.isdir(path) else UnavailableFileError(rule)  # noqa: PTH112 - never raises
     return path

@@ -4,6 +4,7 @@ Errors and warnings never include the file's content.
 """
 
 import codecs
+import errno
 import os
 import re
 import stat
@@ -98,13 +99,13 @@ def _password(path: str, key: str, diagnostics: ConfigDiagnostics) -> str:
         warn_if_exposed(path, key, diagnostics)
     except OSError as error:
         rule = f"{rules.unreadable_file_rule(error)} ({error.strerror})"
-        diagnostics.add_value_error(key, path, rule, is_absent_file=isinstance(error, FileNotFoundError))
+        diagnostics.add_value_error(key, path, rule, is_temporary=error.errno != errno.EFBIG)
         return ""
     except UnicodeDecodeError:
         diagnostics.add_value_error(key, path, "must be a text file in UTF-8")
         return ""
     if not password:
-        diagnostics.add_value_error(key, path, "must hold a password, and is empty", is_absent_file=True)
+        diagnostics.add_value_error(key, path, "must hold a password, and is empty", is_temporary=True)
     for mistake in _likely_mistakes(password):
         diagnostics.note(key, f"{path} {mistake}, and the whole text is taken for the password")
     return password

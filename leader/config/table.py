@@ -22,8 +22,8 @@ _SECRETS = ("password", "pass", "pwd", "secret", "auth", "token", "credential")
 _FLAGS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 
 
-class MissingFileError(ValueError):
-    """A setting names a file that does not exist."""
+class UnavailableFileError(ValueError):
+    """A setting names a file that does not exist or cannot be read, which may change without an edit."""
 
 
 @dataclass(slots=True)
@@ -39,16 +39,16 @@ class ConfigDiagnostics:
     warnings: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     origins: dict[str, str] = field(default_factory=dict)
-    absent_files: int = 0
-    """How many of the problems are a missing or empty file, which another service may still provide."""
+    temporary_problems: int = 0
+    """How many of the problems concern a file that a deploy may still provide or repair."""
 
     def add_error(self, key: str, rule: str) -> None:
         """Record an error about a key or an environment variable."""
         self.problems.append(_escape_invisible(f"{self._source_of(key)}: {key}: {rule}"))
 
-    def add_value_error(self, key: str, value: object, rule: str, *, is_absent_file: bool = False) -> None:
+    def add_value_error(self, key: str, value: object, rule: str, *, is_temporary: bool = False) -> None:
         """Record an error that quotes the invalid value."""
-        self.absent_files += is_absent_file
+        self.temporary_problems += is_temporary
         self.problems.append(
             _escape_invisible(f"{self._source_of(key)}: {key} = {format_value(value)}: {rule}")
         )
@@ -198,6 +198,6 @@ class TomlTableReader:
                 variable or key,
                 _redact_url(value),
                 str(error),
-                is_absent_file=isinstance(error, MissingFileError),
+                is_temporary=isinstance(error, UnavailableFileError),
             )
             return default

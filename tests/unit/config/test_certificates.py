@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.config.certificates import TlsFileError, client_context
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
 from tests.support.certificates import Authority, encrypted, self_signed_certificate
@@ -104,6 +105,9 @@ def test_key_not_matching_certificate_is_rejected(valid_files: Files) -> None:
     _, other = Authority(valid_files["ca_file"].parent, "another").issue("other")
     said = problems(valid_files | {"key_file": other})
     assert f'key_file = "{other}": holds a key that does not match {valid_files["cert_file"]}' in said
+    with pytest.raises(TlsFileError) as refusal:
+        client_context("", str(valid_files["cert_file"]), str(other))
+    assert refusal.value.is_temporary
 
 
 def test_tls_files_are_not_validated_without_tls_instances(valid_files: Files) -> None:
