@@ -7,7 +7,7 @@ The registry is also lost with the servers' data, so the candidates are a shared
 """
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 MAX_ELECTIONS, MAX_CANDIDATES = 200, 10
@@ -50,3 +50,19 @@ def update_known_candidates(
         if len(generations) > 1:  # a single candidate can miss nobody
             updated[election] = dict(list(generations.items())[:MAX_CANDIDATES])
     return dict(list(updated.items())[:MAX_ELECTIONS])
+
+
+def without_replaced_candidates(
+    known: KnownCandidates, nodes: Iterable[LiveNode], dead: Sequence[str]
+) -> KnownCandidates:
+    """Let each new candidate take the place of a dead one. `dead` begins with the most recent death.
+
+    Say that the only replica crashes, and its platform starts another under a new name. The cluster is as
+    large as before, so the old replica must not be reported as its lost spare.
+    """
+    live, remaining = list(nodes), {}
+    for election, candidates in known.items():
+        new_count = sum(bool(node.priorities.get(election)) and node.name not in candidates for node in live)
+        replaced = [name for name in dead if name in candidates][:new_count]
+        remaining[election] = {name: candidates[name] for name in candidates if name not in replaced}
+    return remaining

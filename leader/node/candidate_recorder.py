@@ -3,10 +3,11 @@
 from typing import Any
 
 from leader.base import clock
-from leader.base.durations import SECOND_NS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.validators import clamp_int, require_name
+from leader.membership.entry import HOSTS_SERVER, NodeRegistryEntry
 from leader.membership.registry import NodeRegistry
 from leader.model.known_candidates import (
     MAX_CANDIDATES,
@@ -14,6 +15,7 @@ from leader.model.known_candidates import (
     KnownCandidates,
     LiveNode,
     update_known_candidates,
+    without_replaced_candidates,
 )
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
@@ -56,12 +58,21 @@ class CandidateRecorder:
         if not (self._records.has_synced and self._records.has_majority()):
             return
         now = clock.now_ns()
-        live = (
-            LiveNode(name, entry.generation, entry.priorities, entry.contends)
-            for name, (seen_at, entry) in self._registry.nodes().items()
-            if now - seen_at < self._lease_ns
-        )
-        self._put(update_known_candidates(self.known, live, self._registry.last_seen_ms_ago(now)))
+        live, died_at = [], {}
+        for name, (seen_at, entry) in self._registry.nodes().items():
+            if now - seen_at >= self._lease_ns:
+                # A paused node was meant to go, and no other machine replaces the host of a Redis server.
+                if not entry.paused and HOSTS_SERVER not in entry.features:
+                    died_at[name] = seen_at
+            elif not self._has_just_started(entry) or self.is_known(name):
+                live.append(LiveNode(name, entry.generation, entry.priorities, entry.contends))
+        dead = sorted(died_at, key=died_at.__getitem__, reverse=True)
+        known = without_replaced_candidates(self.known, live, dead)
+        self._put(update_known_candidates(known, live, self._registry.last_seen_ms_ago(now)))
+
+    def _has_just_started(self, entry: NodeRegistryEntry) -> bool:
+        """Return whether a node is so new that a crashed one, which it replaces, may still look alive."""
+        return 0 <= (clock.wall_ms() - entry.started_ms) * MILLISECOND_NS < self._lease_ns
 
     def _put(self, known: KnownCandidates) -> None:
         if known != self.known:  # a single node needs no record
