@@ -46,7 +46,7 @@ class ChainRule(StrEnum):
 class ChainLimit(StrEnum):
     """The exceptions, each with the words of its line in `promises.md`."""
 
-    LOST_LOCK = "A node that is silent for three leases, at least 8 s, loses its locks"
+    LOST_LOCK = "A node that is silent for ten minutes loses its locks"
     SECOND_COPY = (
         "A run whose node is silent for two minutes is repeated, even if it is still running or has ended"
     )
