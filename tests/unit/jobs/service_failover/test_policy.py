@@ -229,6 +229,14 @@ def test_successor_that_did_not_take_over_is_not_named_again_for_ten_minutes():
     assert node.run(0) == (630, "b")
 
 
+def test_successor_that_never_took_over_is_forgotten_at_a_later_hand_over():
+    """Its name may never appear again."""
+    policy = Node(worker(FAILING)).policy
+    for name, seconds in (("b", 0), ("c", 500), ("d", 700)):
+        policy.on_handover(name, seconds * SECOND_NS)
+    assert policy._named_at.keys() == {"c", "d"}
+
+
 def test_operators_choice_covers_only_the_services_that_were_down():
     """It ends once the service has run here, and with the term."""
     node = Node({"mailer": RUNNING}, b={"worker": WAITING, "mailer": WAITING})
