@@ -46,6 +46,8 @@ SYSTEMD_STOP_TIMEOUT_MS = 90_000
 """How long a machine may keep running after its jobs got SIGTERM: systemd's default stop timeout."""
 CHECK_TIMEOUT_NS = 30 * SECOND_NS
 """How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
+MAX_ABSENT_REPORTS = 10
+"""How many absent nodes keep their report. Each replica that dies while a run is missed leaves one."""
 SYNC_TIMEOUT_S, RETRY_DELAY_S = 2.0, 1.0
 TOO_EARLY = "its scheduled call may still arrive"
 NOT_MISSED = "it is not the job's latest run, is not recorded as missed, was not owed, or was cancelled"
@@ -109,6 +111,7 @@ class CatchUpService:
 
     def _publish(self) -> Steps[None]:
         yield from self._publish_report()
+        self._empty_old_reports()
         # A scan hides the runs for a moment, and without the signal the launcher would skip a minute.
         if not self._cluster.inventories()[self._node].status.is_stale:
             runs = yield from self.missed_runs()
@@ -182,9 +185,22 @@ class CatchUpService:
             yield
         # An erasure since a job's step is like one just after the report: the epochs were read before both.
         if missed:
-            self._reports.put(self._node, self._own_report(missed[:MAX_LINES], self._epochs))
+            try:
+                self._reports.put(self._node, self._own_report(missed[:MAX_LINES], self._epochs))
+            except ValueError:  # it has too many candidates, and dropping any would hide a doubt
+                self._reports.put(self._node, StartReport())
         elif self._node in self._reports:  # a healthy node needs no record
             self._reports.put(self._node, StartReport())
+
+    def _empty_old_reports(self) -> None:
+        """Empty all but the latest reports of absent nodes. That is safe: it leaves their nodes in doubt."""
+        if not self._records.has_majority():
+            return
+        present = self._cluster.recently_seen()
+        absent = [node for node, report in self._reports.items() if report.epochs and node not in present]
+        absent.sort(key=lambda node: self._reports.records[node].stamp)
+        for node in absent[:-MAX_ABSENT_REPORTS]:
+            self._reports.amend(node, StartReport())
 
     # The missed runs.
 
