@@ -159,7 +159,9 @@ def _node_lines(view: ClusterStatusView) -> Iterator[StyledText]:
         yield cell(
             f"{count} ready: {', '.join(names) if len(names) <= MAX_NAMED_NODES else list_names(names)}"
         )
-    others = list(filter(None, remarks.values()))
+    # The live nodes come first, by name. Then come the silent ones, the most recently seen first.
+    ranked = sorted(view.nodes, key=lambda node: max(node.seen_ms_ago, view.lease_ms - 1))
+    others = [remarks[node.name] for node in ranked if remarks[node.name]]
     yield from (time_cell(remark, "yellow") for remark in others[:MAX_LISTED_NAMES])
     if len(others) > MAX_LISTED_NAMES:
         yield StyledText(f"and {len(others) - MAX_LISTED_NAMES} more: leader top", "yellow")

@@ -13,6 +13,8 @@ from leader.membership.entry import PAUSED_INDEFINITELY, RUN_TICKETS, NodeRegist
 
 LIVE_LEASES = 3
 """A node that registered within this many leases is live; older entries may be stale."""
+MAX_GONE_NODES = 20
+"""Only the most recently seen are reported. Crashed replicas can leave a thousand names."""
 
 
 @immutable
@@ -65,6 +67,11 @@ class ClusterDiagnosticData:
             node: observation for node, observation in self.latest().items() if observation.age_ms <= max_ms
         }
 
+    def reported(self) -> dict[str, ObservedNodeRegistryEntry]:
+        """Return the most recent status of each live node, and of the `MAX_GONE_NODES` that died last."""
+        by_age = sorted(self.latest().items(), key=lambda item: item[1].age_ms)
+        return dict(sorted(by_age[: len(self.live()) + MAX_GONE_NODES]))
+
 
 def find_misspelt_hosts(facts: ClusterDiagnosticData) -> dict[str, list[str]]:
     """Find likely correct spellings for the Redis host names that this node cannot resolve.
@@ -105,7 +112,7 @@ def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
     findings, live = [*_wrong_cluster(facts), *_misspelt(facts), *_clock_skew(facts)], facts.live()
     entries = (observation.entry for observation in live.values())
     findings += check_cron_readiness(entries, is_selinux_enforcing=facts.is_selinux_enforcing)
-    for node, observation in facts.latest().items():
+    for node, observation in facts.reported().items():
         findings += _duplicate_names(node, facts)
         if node == facts.node:
             continue

@@ -21,12 +21,20 @@ from leader.base.sanitize import printable
 from leader.base.validators import require_strings
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import QuorumCompatibilityKey, RawNodeRegistryEntry
-from leader.membership.reader import other_clusters, read_index, wall_ms
-from leader.redis_client.client import RedisServerClient
+from leader.membership.client import MAX_PAGE_NODES, MIN_PAGE_NODES
+from leader.membership.reader import (
+    NodeRegistryPayloadCache,
+    fetch_entries,
+    other_clusters,
+    read_index,
+    wall_ms,
+)
+from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.keyspace import ClusterRedisKeyspace
+from leader.redis_client.paging import AdaptivePageSize
 from leader.redis_client.problems import (
     RedisErrorContext,
     RedisNoReplyError,
@@ -351,16 +359,11 @@ class RedisProbe:
 
         Expired entries are not deleted from Redis, because the probe is read-only.
         """
+        cache = NodeRegistryPayloadCache()
+        page = AdaptivePageSize(MIN_PAGE_NODES, MAX_PAGE_NODES, REQUEST_TIMEOUT_NS)
         for _ in range(_REGISTRY_SAMPLES):
             now_ms = wall_ms(await connection.execute("TIME"))
             fields = require_strings(await connection.execute("HGETALL", self._keyspace.nodes_key))
-            about = require_strings(await connection.execute("HGETALL", self._keyspace.about_key))
-            index = read_index(fields, now_ms)
-            payloads = dict(zip(about[::2], about[1::2], strict=True))
-            sample = tuple(
-                RawNodeRegistryEntry(node, age_ms, payloads[node])
-                for node, age_ms, stamp in sorted(index.entries)
-                if stamp and node in payloads
-            )
-            self._result.registry_samples += (sample,)
+            entries = await fetch_entries(connection, self._keyspace, cache, read_index(fields, now_ms), page)
+            self._result.registry_samples += (tuple(entry for entry in entries if entry.text),)
             await asyncio.sleep(self._watch_s / _REGISTRY_SAMPLES)

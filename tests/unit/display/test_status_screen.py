@@ -60,6 +60,13 @@ def test_status_names_each_node_that_is_not_ready_or_has_another_version() -> No
     assert set(lines) >= {*expected, "other versions: 0.0.9 on b"}
 
 
+def test_status_names_a_paused_node_before_the_silent_ones() -> None:
+    """Their names come first in the alphabet."""
+    view = with_node(STATE, "b", paused=True, reason="patching").view
+    dead = (replace(view.nodes[0], name=f"a{number}", seen_ms_ago=60_000) for number in range(9))
+    assert "b is paused: patching" in status_lines(replace(view, nodes=(*dead, *view.nodes)))
+
+
 def test_status_does_not_list_a_build_of_its_own_release_as_another_version() -> None:
     """This node was installed from a source without a commit time."""
     state = with_node(STATE, "b", version=f"{STATE.view.version}.post20300131235959")

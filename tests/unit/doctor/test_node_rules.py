@@ -8,6 +8,7 @@ from leader import __version__
 from leader.doctor import FindingSeverity
 from leader.doctor.instances import check_instances as examine_instances
 from leader.doctor.nodes import (
+    MAX_GONE_NODES,
     ClusterDiagnosticData,
     ObservedNodeRegistryEntry,
     check_nodes,
@@ -55,6 +56,14 @@ def test_mistyped_host_name_gives_single_finding() -> None:
         find_misspelt_hosts(cluster_data(replace(ENTRY, processes={"r1:6379/0": "p", "r3:6379/0": "p"})))
         == {}
     )
+
+
+def test_only_the_most_recently_seen_dead_nodes_are_reported() -> None:
+    """The oldest has the first name."""
+    names = [f"n{number:02}" for number in range(MAX_GONE_NODES + 1)]
+    sample = [ObservedNodeRegistryEntry(replace(ENTRY, node=n), 99_000 - i) for i, n in enumerate(names)]
+    findings = check_nodes(replace(cluster_data(), registry_samples=[[sample]]))
+    assert {finding.what.split()[1] for finding in findings} == set(names[1:])
 
 
 def test_node_clock_skew_over_ten_seconds_is_reported() -> None:
