@@ -1,7 +1,6 @@
 """Rules for the other nodes, based on their registry entries on the Redis servers."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import groupby
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
@@ -30,7 +29,7 @@ class ClusterDiagnosticData:
     """The data that `leader doctor` collects about the cluster to compare this node with the others.
 
     `processes` maps each Redis address to the ID of the server process reached there (empty if none).
-    `registry_samples` contains successive readings of the list of nodes registered on each server.
+    `registrations` has the registered nodes, once for each server.
     """
 
     node: str
@@ -39,7 +38,7 @@ class ClusterDiagnosticData:
     generation: int
     elections: Collection[str]
     processes: Mapping[str, str]
-    registry_samples: Sequence[Sequence[Sequence[ObservedNodeRegistryEntry]]]
+    registrations: Sequence[ObservedNodeRegistryEntry]
     cluster: str = ""
     other_clusters: Collection[str] = ()
     """Other clusters with live nodes on the same Redis servers."""
@@ -50,11 +49,7 @@ class ClusterDiagnosticData:
     def latest(self) -> dict[str, ObservedNodeRegistryEntry]:
         """Return the most recent status that each node has registered in Redis."""
         by_node: dict[str, ObservedNodeRegistryEntry] = {}
-        for observation in (
-            observation
-            for samples in self.registry_samples
-            for observation in (samples[-1] if samples else ())
-        ):
+        for observation in self.registrations:
             known = by_node.get(observation.entry.node)
             if known is None or observation.age_ms < known.age_ms:
                 by_node[observation.entry.node] = observation
@@ -113,7 +108,8 @@ def check_nodes(facts: ClusterDiagnosticData) -> list[DoctorFinding]:
     entries = (observation.entry for observation in live.values())
     findings += check_cron_readiness(entries, is_selinux_enforcing=facts.is_selinux_enforcing)
     for node, observation in facts.reported().items():
-        findings += _duplicate_names(node, facts)
+        if node in live and observation.entry.has_namesake:
+            findings.append(_namesakes(node))
         if node == facts.node:
             continue
         if node not in live:
@@ -169,24 +165,15 @@ def _clock_skew(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
         )
 
 
-def _duplicate_names(node: str, facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
-    """Report two running agents that use the same node name.
-
-    They keep overwriting each other's registration in Redis, whereas a restart replaces it only once.
-    """
-    for samples in facts.registry_samples:
-        seen = [s.entry.incarnation for sample in samples for s in sample if s.entry.node == node]
-        sequence = [incarnation for incarnation, _ in groupby(seen)]
-        if len(sequence) > len(set(sequence)):
-            yield DoctorFinding(
-                FindingSeverity.CRITICAL,
-                "node-twin",
-                f"two agents run under the name {node}",
-                "they cannot be told apart: elections, status and history mix them up",
-                "give each machine its own name with `leader config set node.name NAME`, or LEADER_NODE; "
-                "look for machines that were cloned",
-            )
-            return
+def _namesakes(node: str) -> DoctorFinding:
+    return DoctorFinding(
+        FindingSeverity.WARNING,
+        "node-twin",
+        f"two agents run under the name {node}",
+        "either may lead, and the status and the history mix them up",
+        "give each machine its own name with `leader config set node.name NAME`, or LEADER_NODE; "
+        "look for machines that were cloned",
+    )
 
 
 def _gone(node: str, observation: ObservedNodeRegistryEntry) -> DoctorFinding:

@@ -145,11 +145,9 @@ def _permission_error(reply: object) -> str:
 NOTHING_MISSING = MissingAclPermissions()
 
 WATCHED_LEASES = 1.25 / 3
-"""Sampling time in leases: just over one heartbeat, so that every agent registers, duplicates included."""
+"""Sampling time in leases: just over one heartbeat, so that every agent registers."""
 _MAX_LINE_CHARS = 200
 _HEARTBEAT_SAMPLES = 10
-_REGISTRY_SAMPLES = 40
-"""Enough to detect two agents with one name, unless they register within 1/30 of a heartbeat interval."""
 _WRITE_AFTER_TIME_SCRIPT = "redis.call('TIME') return redis.call('DEL', KEYS[1])"
 """A script that writes after TIME, as the agent's scripts do. The deleted key is unused."""
 _WRITE_ERRORS = {
@@ -174,7 +172,7 @@ class RedisProbeResult:
 
     If `problem` is set, the server cannot vote in elections and most other fields are empty.
     `connect_ns` is the time from connecting to the first reply; `heartbeats_ns` are later round-trip times.
-    `registry_samples` are successive snapshots of the node registry. `certificate_expiry_ms` is Unix time.
+    `certificate_expiry_ms` is Unix time.
     """
 
     name: str
@@ -190,7 +188,7 @@ class RedisProbeResult:
     connect_ns: int = 0
     heartbeats_ns: tuple[int, ...] = ()
     clocks: tuple[RedisClockOffset, ...] = ()
-    registry_samples: tuple[tuple[RawNodeRegistryEntry, ...], ...] = ()
+    registrations: tuple[RawNodeRegistryEntry, ...] = ()
     certificate_expiry_ms: int | None = None
     other_clusters: tuple[str, ...] = ()
     """Other clusters with live nodes, if the ACL allows listing them."""
@@ -342,28 +340,23 @@ class RedisProbe:
             connection.abort()
 
     async def _watch(self) -> None:
-        """Sample the Redis server's latency and its list of nodes for just over one heartbeat interval."""
+        """Sample the Redis server's latency for just over one heartbeat interval, and then read its nodes."""
         if self._result.problem:
             return
-        watching = asyncio.create_task(self._run_check(self._sample_registry, self._watch_s))
         try:
             for _ in range(_HEARTBEAT_SAMPLES):
                 await self._heartbeat()
                 await asyncio.sleep(self._watch_s / _HEARTBEAT_SAMPLES)
         except RedisRequestError as error:
             self._result.problem = error.problem
-        await watching
+        await self._run_check(self._read_registry, self._watch_s)  # it may have a thousand entries
 
-    async def _sample_registry(self, connection: RedisConnection) -> None:
-        """Read the list of registered nodes repeatedly, and add each reading to the probe's result.
-
-        Expired entries are not deleted from Redis, because the probe is read-only.
-        """
-        cache = NodeRegistryPayloadCache()
+    async def _read_registry(self, connection: RedisConnection) -> None:
+        """Read the registered nodes. Expired entries are not deleted, because the probe is read-only."""
+        now_ms = wall_ms(await connection.execute("TIME"))
+        index = read_index(
+            require_strings(await connection.execute("HGETALL", self._keyspace.nodes_key)), now_ms
+        )
         page = AdaptivePageSize(MIN_PAGE_NODES, MAX_PAGE_NODES, REQUEST_TIMEOUT_NS)
-        for _ in range(_REGISTRY_SAMPLES):
-            now_ms = wall_ms(await connection.execute("TIME"))
-            fields = require_strings(await connection.execute("HGETALL", self._keyspace.nodes_key))
-            entries = await fetch_entries(connection, self._keyspace, cache, read_index(fields, now_ms), page)
-            self._result.registry_samples += (tuple(entry for entry in entries if entry.text),)
-            await asyncio.sleep(self._watch_s / _REGISTRY_SAMPLES)
+        entries = await fetch_entries(connection, self._keyspace, NodeRegistryPayloadCache(), index, page)
+        self._result.registrations = tuple(entry for entry in entries if entry.text)

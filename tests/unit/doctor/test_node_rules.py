@@ -37,9 +37,9 @@ def cluster_data(*entries: NodeRegistryEntry, **more: object) -> ClusterDiagnost
         "processes": {"rr1:6379/0": "", "r2:6379/0": "p2"},
         "unresolved": ["rr1:6379/0"],
     }
-    samples = [[[ObservedNodeRegistryEntry(entry, 0) for entry in entries]]]
+    observed = [ObservedNodeRegistryEntry(entry, 0) for entry in entries]
     return ClusterDiagnosticData(
-        "me", __version__, 1000, 1, ["default"], registry_samples=samples, **(values | more)
+        "me", __version__, 1000, 1, ["default"], registrations=observed, **(values | more)
     )
 
 
@@ -62,7 +62,7 @@ def test_only_the_most_recently_seen_dead_nodes_are_reported() -> None:
     """The oldest has the first name."""
     names = [f"n{number:02}" for number in range(MAX_GONE_NODES + 1)]
     sample = [ObservedNodeRegistryEntry(replace(ENTRY, node=n), 99_000 - i) for i, n in enumerate(names)]
-    findings = check_nodes(replace(cluster_data(), registry_samples=[[sample]]))
+    findings = check_nodes(replace(cluster_data(), registrations=sample))
     assert {finding.what.split()[1] for finding in findings} == set(names[1:])
 
 
