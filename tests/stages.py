@@ -63,6 +63,14 @@ EVERYDAY = [
     "virtual/test_output_deletion.py::test_output_is_gone_everywhere_*",
     "virtual/test_mute.py::test_mute_survives_a_power_cut_*",
     "virtual/test_safeguards.py::test_catch_up_is_off_while_*",
+    "virtual/test_silent_lock_holder.py::test_lock_of_a_partitioned_node_*",
+    "virtual/test_single_server_failover.py::test_call_just_after_the_failover_waits_too",
+    "virtual/test_disable_carry_over.py::test_call_before_the_scan_of_an_edit_waits_for_it",
+    "virtual/test_output_deletion.py::test_turning_keep_output_off_*",
+    "virtual/test_moved_nodes.py::test_crash_of_the_last_former_node_*",
+    "virtual/test_copied_nodes.py::test_clone_is_not_chosen_in_a_quick_*",
+    "virtual/test_namesakes.py::test_namesake_does_not_mark_*",
+    "virtual/test_full_disk.py::test_pause_on_a_full_disk_*",
 ]
 """A few minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
 
