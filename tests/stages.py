@@ -138,6 +138,7 @@ PROCESS = [
     "integration/test_usage_errors.py",
     # The previous release.
     "e2e/test_released.py",
+    "e2e/test_released_registry.py",
     # What may run as root, and what other users may do.
     "integration/test_job_owners.py",
     "integration/test_links.py",

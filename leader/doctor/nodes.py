@@ -132,7 +132,7 @@ def _wrong_cluster(facts: ClusterDiagnosticData) -> Iterator[DoctorFinding]:
             FindingSeverity.WARNING,
             "node-other-cluster",
             f"no other node runs in cluster {facts.cluster}, and its Redis servers also serve {names}",
-            "if they belong together, each has a leader of its own, and jobs run twice",
+            "if they belong together, each can have a leader of its own, and jobs then run twice",
             'write the same cluster = "…" on every node; if two clusters are meant, nothing is wrong',
         )
 

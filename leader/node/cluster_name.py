@@ -42,7 +42,7 @@ class ClusterNameTypoDetector:
             if names and names != self.names:
                 log.warning(
                     "this node is alone in cluster %s, and its Redis servers also serve %s; if they belong "
-                    "together, each has a leader of its own now: write the same cluster on every node",
+                    "together, write the same cluster on every node, or each can have a leader of its own",
                     self._cluster,
                     ", ".join(names),
                 )

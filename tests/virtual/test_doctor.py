@@ -13,8 +13,9 @@ def findings(machine):
 
 
 def move_to_cluster_typo(machine):
-    """Restart the agent with a wrong cluster name, and wait until it leads there."""
+    """Start the agent with a wrong cluster name and no memory, like a new node, and wait until it leads."""
     machine.config.write_text(machine.config.read_text().replace('"test"', '"typo"'))
+    (machine.state / "origin.json").unlink()
     machine.restart_agent()
     machine.cluster.wait(seconds=30)
     assert machine.leads()

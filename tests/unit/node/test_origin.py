@@ -59,6 +59,15 @@ def test_file_has_no_password_and_may_gain_keys():
     assert decode_origin(json.loads(text) | {"later": 1}) == SAVED
 
 
+def test_file_keeps_its_keys():
+    """Later releases must read it."""
+    cluster = '{"name": "%s", "urls": ["redis://r1:6379/0"], "lease_ms": 9000}'
+    text = (
+        f'{{"node": "b", "cluster": {cluster % "shop"}, "former_cluster": {cluster % "prod"}, "source": "a"}}'
+    )
+    assert encode_origin(decode_origin(json.loads(text))) == text
+
+
 def test_former_server_gets_the_login_only_while_it_is_listed():
     """Another host or port may have a new owner."""
     servers = [former_server(url, config()) for url in ("redis://r1/5", "redis://r1:7000", "rediss://old")]
