@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 
 # No recovery follows these kinds of problems, so waiting for their end would leave the incident open.
-KINDS_WITHOUT_ALERT = {"incident", "lost-runs", "paused", "server-starting", "unfit"}
+KINDS_WITHOUT_ALERT = {"copy", "incident", "lost-runs", "paused", "port-closed", "server-starting", "unfit"}
 
 
 def curl(*arguments: str, body: str = "") -> str:

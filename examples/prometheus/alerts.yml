@@ -76,7 +76,7 @@ groups:
         expr: |
           max by (cluster, kind) (leader_problems{
             kind!~"no-majority|no-leader|server-down|feature-down|failed|stopped|interrupted|missed",
-            kind!~"paused|unfit|incident|lost-runs"
+            kind!~"paused|unfit|incident|lost-runs|copy|port-closed"
           }) > 0
         for: 10m
         labels: { severity: warning }

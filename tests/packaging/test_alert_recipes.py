@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from leader.problems.kinds import PROPERTIES
+from leader.problems.kinds import ALERTED_KINDS, ProblemKind
 from tests.packaging.installed import lead
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_everyday_tasks import script_of
@@ -143,5 +143,5 @@ def test_incident_is_resolved_only_after_the_last_recovery(node: Machine) -> Non
 
 def test_pagerduty_script_lists_the_kinds_that_raise_no_alert() -> None:
     """A kind that it lacks would keep incidents open."""
-    kinds = {kind for (kind, _), properties in PROPERTIES.items() if properties.delay_minutes is None}
+    kinds = set(ProblemKind).difference(ALERTED_KINDS)
     assert runpy.run_path(str(example("messages/pagerduty.py")))["KINDS_WITHOUT_ALERT"] == kinds

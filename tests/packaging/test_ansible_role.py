@@ -100,7 +100,10 @@ def test_role_renames_a_cluster_while_another_node_still_leads_the_old_one(targe
     target.machine.do(f"systemd-run --unit other env {node} leader agent --config {FILE}")
     until(lambda: " other" in target.machine.run("leader status").output, "the other node has joined")
     assert target.play(leader_cluster="shop") == 2
-    assert "the former cluster still runs on other" in target.machine.run("leader health").output
+    until(
+        lambda: "former cluster still runs" in target.machine.run("leader health").output, "it stands aside"
+    )
+    assert target.play(leader_cluster="shop") == 0  # the first wait may have reached the old agent
     target.machine.do("systemctl stop other; leader wait --timeout 60s")
 
 

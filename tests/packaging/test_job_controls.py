@@ -137,9 +137,12 @@ def test_next_leader_repeats_the_interrupted_dump_and_then_uploads(
     first = wait_for_dump(machines)
     until(lambda: run_states(first, "upload") == ["running"], "the upload waits", poll_s=1)
     always(lambda: events(*machines)[-1] == "dump started", "nothing runs beside the dump", 5)
+    node, others = first.do("hostname"), [machine for machine in machines if machine is not first]
     fault(first)
+    if fault is Machine.kill:  # as the guide says, or the lock would stay taken for ten minutes
+        until(lambda: others[0].succeeds(f"leader forget {node}"), "the node is forgotten", poll_s=1)
 
-    second = wait_for_dump([machine for machine in machines if machine is not first])
+    second = wait_for_dump(others)
     until(lambda: "running" in run_states(second, "index"), "the index waits", TIMEOUT_S, poll_s=1)
     always(lambda: events(*machines)[-1] == "dump started", "nothing runs beside the repeated dump", 5)
     (second.shared / "finish").touch()
