@@ -1,7 +1,9 @@
 """What an agent learns from the announcements under its name."""
 
+import asyncio
 import json
 import zlib
+from types import SimpleNamespace
 
 import pytest
 
@@ -65,3 +67,23 @@ def test_number_of_namesakes_is_limited(tracker):
         True,
         False,
     )
+
+
+async def test_announcement_skips_a_server_that_is_down():
+    """Waiting for its timeout would delay the next announcement to the working servers."""
+    asked = asyncio.Queue()
+
+    def worker(name: str, problem: str | None) -> SimpleNamespace:
+        async def exchange(_command, _timeout_ns) -> None:
+            asked.put_nowait(name)
+
+        keyspace = SimpleNamespace(namesake_channel="namesakes")
+        return SimpleNamespace(
+            problem=problem, instance=SimpleNamespace(keyspace=keyspace, exchange=exchange, timeout_ns=1)
+        )
+
+    tracker = NamesakeTracker("own", {"a": worker("a", "no reply"), "b": worker("b", None)}, SECOND_NS)
+    tracker.on_subscribed()
+    task = asyncio.create_task(tracker.run(list, bool))
+    assert await asked.get() == "b"
+    task.cancel()

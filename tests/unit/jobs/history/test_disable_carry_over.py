@@ -105,3 +105,16 @@ async def test_disable_is_carried_over_only_after_a_sync(can_sync) -> None:
     assert history.disable_of(NEW.job_key, clock.wall_ms()) == (disable if can_sync else None)
     assert carry_over.is_pending(NEW.job_key, 0) is not can_sync
     assert carry_over.copies_of(OLD.job_key) == [NEW.job_key] * can_sync
+
+
+@pytest.mark.parametrize(("job", "waits"), [(NEW.job, True), ("php-nightly", False), (UNRELATED.job, False)])
+def test_unscanned_call_waits_only_if_it_may_be_the_edited_job(job, waits) -> None:
+    """It may be that if its name is generated, and has the disabled job's program."""
+    history = history_in_memory()
+    nodes = {"a": NodeCronSnapshot("a", inventory=CrontabInventory((OLD,)))}
+    cluster = SimpleNamespace(inventories=lambda: nodes, alive=nodes.keys)
+    carry_over = DisableCarryOver("a", history, InMemoryRecords(), cluster)
+    disable = JobDisableRecord(clock.wall_ms(), None, "harmful", "root", "a")
+    history.disabled_jobs.put(OLD.job_key, disable, clock.wall_ms())
+    carry_over.record_line(OLD.job_key)
+    assert carry_over.is_pending((job, OLD.election), 0) is waits
