@@ -95,6 +95,18 @@ def test_crash_of_the_last_former_node_just_after_a_start_repeats_no_run(cluster
     assert leaders(cluster) == [moved.name]
 
 
+def test_short_wait_on_a_moved_node_records_no_miss(cluster):
+    """The call gives up before the next check of the former cluster, and has seen no leader."""
+    start_on_external_servers(cluster, "a", "b", crontab="* * * * * root leader once pay --wait 0s -- pay\n")
+    old, (moved,) = cluster.leader(), cluster.followers()
+    move(moved, renamed(cluster))
+    cluster.wait_until("01:58:30")
+    move(old, renamed(cluster))
+    cluster.wait_until("02:01:30")
+    assert cluster.job("pay").minutes == each_minute_from(56, 6)
+    assert "missed" not in moved.output_of("leader job runs pay")
+
+
 def test_restart_of_the_last_former_node_does_not_let_the_moved_one_lead(cluster):
     """Both sides' calls are waiting meanwhile."""
     start_on_external_servers(cluster, "a", "b")
