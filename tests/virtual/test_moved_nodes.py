@@ -99,11 +99,12 @@ def test_short_wait_on_a_moved_node_records_no_miss(cluster):
     """The call gives up before the next check of the former cluster, and has seen no leader."""
     start_on_external_servers(cluster, "a", "b", crontab="* * * * * root leader once pay --wait 0s -- pay\n")
     old, (moved,) = cluster.leader(), cluster.followers()
+    cluster.wait_until("01:55:52")  # so that no check falls between the due time and the call
     move(moved, renamed(cluster))
-    cluster.wait_until("01:58:30")
+    cluster.wait_until("01:57:30")
     move(old, renamed(cluster))
-    cluster.wait_until("02:01:30")
-    assert cluster.job("pay").minutes == each_minute_from(56, 6)
+    cluster.wait_until("01:59:30")
+    assert cluster.job("pay").minutes == each_minute_from(56, 4)
     assert "missed" not in moved.output_of("leader job runs pay")
 
 
