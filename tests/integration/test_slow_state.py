@@ -44,7 +44,10 @@ def records_file(node: Node) -> Path:
 
 
 def append_junk(node: Node) -> int:
-    """Append junk to a node's shared records, and return the file's previous size."""
+    """Append junk to a node's shared records, and return the file's previous size.
+
+    The agent must be down, since it would repair the file.
+    """
     with records_file(node).open("ab") as file:
         size = file.tell()
         file.write(JUNK_LINE * (JUNK_BYTES // len(JUNK_LINE)))
@@ -71,10 +74,11 @@ def test_leader_renews_while_loading_and_then_refuses_a_disabled_job(cluster: Cl
     run_job(node, "disabled", manual=True)
     operate(node, "disabled", "disable")
     term = node.client(10.0).leadership("default").term
+    node.kill()
     intact_size = append_junk(node)
     (node.state / "history.jsonl").write_bytes(b"\n" * 30_000_000)
     cluster.quorum.execute(0, "DEL", STAMPS, VALUES)
-    node.reload()
+    node.start()
 
     with ThreadPoolExecutor() as pool:
         until(node.leads, "the leadership is resumed")
@@ -104,8 +108,9 @@ def test_shutdown_while_loading_keeps_old_and_new_results(cluster: Cluster) -> N
     run_job(node, "job", code=3, manual=True)
     granted, _ = claim(node, "job", manual=True)
     operate(node, "job", "disable")
+    node.kill()
     append_junk(node)
-    node.reload()
+    node.start()
     result = {"nonce": granted["leader-nonce"], "state": "failed", "code": 4}
     assert request(node, "/v1/jobs/job/end", result) == (202, {"recorded": False})
     assert node.stop() == 0
