@@ -25,8 +25,9 @@ def states(machine, name="worker") -> dict[str, str]:
 
 
 def count_terms(cluster) -> int:
-    """Return the number of leaderships so far."""
-    return len(cluster.machines[0].get("/v1/history")["leaderships"])
+    """Return the number of leaderships so far, according to the first agent that is up."""
+    machine = next(machine for machine in cluster.machines if machine.is_agent_responsive)
+    return len(machine.get("/v1/history")["leaderships"])
 
 
 def break_services(cluster, machines, services=("worker",)) -> None:
