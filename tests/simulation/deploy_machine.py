@@ -17,6 +17,7 @@ from tests.simulation.catch_up_agent import CatchUpAgent
 from tests.simulation.catch_up_cluster import LINE, SECOND_NS, TICK_MS
 from tests.simulation.deploy_cron import SYSTEM_FILE, CrontabFiles, DeployMethod, SimulatedCron
 from tests.simulation.node import Node
+from tests.simulation.registry import SimulatedNodeRegistry
 
 
 @dataclass(frozen=True)
@@ -177,13 +178,13 @@ class DeployAgent(CatchUpAgent):
         if self.machine.is_older:
             self.owed_lines.update = lambda: None
 
-    def _decode_entry(self, node: str, _text: str) -> SimpleNamespace:
-        features = set(FEATURES) - {MIN_PEER_FEATURE} if self.machines[node].is_older else FEATURES
+    def _decode_entry(self, node: str, text: str) -> SimpleNamespace:
+        decoded = SimulatedNodeRegistry._decode(self.registry, node, text)
+        if self.machines[node].is_older:
+            decoded.entry.features = set(FEATURES) - {MIN_PEER_FEATURE}
         is_leader = self._promises.leader("default") is self.machines[node].node.agent
-        roles = {"default": "holder" if is_leader else "candidate"}
-        return SimpleNamespace(
-            entry=SimpleNamespace(priorities={"default": 1}, features=features, roles=roles)
-        )
+        decoded.entry.roles = {"default": "holder" if is_leader else "candidate"}
+        return decoded
 
     def start(self) -> None:
         """Start the agent and its first scan."""

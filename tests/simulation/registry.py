@@ -72,8 +72,13 @@ class SimulatedNodeRegistry(NodeRegistry):
 
     def __init__(self, elections: Iterable[str]) -> None:
         super().__init__()
-        entry = SimpleNamespace(priorities=dict.fromkeys(elections, 1), features=FEATURES, roles={})
-        self._decoded_entry = SimpleNamespace(entry=entry)
+        self._simulated_priorities = dict.fromkeys(elections, 1)
 
-    def _decode(self, _node: str, _text: str) -> SimpleNamespace:
-        return self._decoded_entry
+    def _decode(self, _node: str, text: str) -> SimpleNamespace:
+        entry = SimpleNamespace(
+            priorities=self._simulated_priorities,
+            features=FEATURES,
+            roles={},
+            processes=dict(read(text).processes),
+        )
+        return SimpleNamespace(entry=entry)
