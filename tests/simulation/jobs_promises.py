@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from leader.base.durations import MILLISECOND_NS
-from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.calls import LeaseHolder, LeaseState, run_id_of
 from leader.election.rules.quorum import JointQuorum
 from leader.jobs.claims.runs import ClaimScheduledRun, ConfirmHolder, RunOperationVerdict
 from leader.jobs.claims.tick_claim import JobClaimDecision
@@ -71,6 +71,10 @@ class TickChecker(OnceCallObserver):
         """When each node was last frozen, down or disconnected, and so unable to report."""
         self._confirmed_at: dict[tuple[LeaseHolder, str], int] = {}
         """When each instance last confirmed each holder."""
+        self._holders: dict[str, set[str]] = {}
+        """The lease holders at the last sample, by the run ID of the single server."""
+        self._replaced_at: dict[str, int] = {}
+        """When the single server was last replaced while it named each node as the holder."""
 
     def called(self, once: OnceCall) -> None:
         """Record a call."""
@@ -204,6 +208,7 @@ class TickChecker(OnceCallObserver):
         for place, node in self.nodes.items():
             if self._is_silent(node):
                 self.silent_at[place] = self.time.now
+        self._note_replaced_server()
         for seen in self.ticks.values():
             if not (seen.starts or seen.was_told or any(once.is_open for once in seen.calls)):
                 seen.was_told = any(map(self._is_kept_as_lost, seen.calls))
@@ -213,10 +218,36 @@ class TickChecker(OnceCallObserver):
                 if once.is_open:
                     if self._is_copied(once.node):
                         seen.copied.add(once)
-                    once.led_ns = once.led_ns + SAMPLE_NS if self._leads(once) else 0
+                    may_claim = self._leads(once) and not self._awaits_former_leader(once)
+                    once.led_ns = once.led_ns + SAMPLE_NS if may_claim else 0
                     weather = once.node.network.weather
                     if once.led_ns > MAX_DECISION_NS * (3 if weather.lost or weather.late else 1):
                         seen.able = seen.able or once
+
+    def _note_replaced_server(self) -> None:
+        if len(self.servers) > 1:
+            return
+        (server,) = self.servers.values()
+        run_id = run_id_of(server.model.process)
+        for old_run_id, holders in self._holders.items():
+            if old_run_id != run_id:
+                self._replaced_at |= dict.fromkeys(holders, self.time.now)
+        records = (record for record in server.model.records.values() if run_id_of(record.process) == run_id)
+        self._holders = {
+            run_id: {it.holder.node for it in records if it.holder and it.state is LeaseState.HELD}
+        }
+
+    def _awaits_former_leader(self, once: OnceCall) -> bool:
+        """Return whether a silent node may have started the run on the single server before its replacement.
+
+        The new leader must not claim then: see "One server with replicas" in DESIGN.md.
+        """
+        return any(
+            node != once.node.name
+            and once.began < replaced_at + LEASE_NS
+            and self.silent_at.get(node, 0) >= max(replaced_at, self.time.now - LEASE_NS // 2)
+            for node, replaced_at in self._replaced_at.items()
+        )
 
     def _is_silent(self, node: Node) -> bool:
         """Return whether the node's agent is down, frozen or unable to reach a majority."""
