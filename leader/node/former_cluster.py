@@ -8,7 +8,7 @@ So a moved node stands aside only on evidence: the former registry shows a *riva
 there and has not moved too. Servers that do not answer are no evidence.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 
 from leader.base import clock
@@ -18,11 +18,13 @@ from leader.config.address import parse_address
 from leader.config.model import Config, RedisServerConfig
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import Instant
+from leader.jobs.claims.redis_calls import read_all_runs
 from leader.membership.client import NodeRegistryClient
 from leader.membership.entry import NodeRegistryEntry
 from leader.membership.registry import NodeRegistry
 from leader.node.origin import ClusterAddress
-from leader.redis_client.fanout import request_all
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.fanout import Result, request_all
 from leader.redis_client.problems import RedisProblem
 
 Registrations = Mapping[str, tuple[RawNodeRegistryEntry, ...]]
@@ -42,14 +44,35 @@ def former_server(url: str, config: Config) -> RedisServerConfig:
     )
 
 
+async def _request_former(
+    former: ClusterAddress, config: Config, request: Callable[[RedisServerClient], Awaitable[Result]]
+) -> dict[str, Result]:
+    """Return the results of those servers of the former cluster that answer."""
+    servers = tuple(former_server(url, config) for url in former.urls)
+    quorum = replace(config.quorum, instances=servers, previous=None)
+    replies = await request_all(replace(config, cluster=former.name, quorum=quorum), request)
+    return {name: reply for name, reply in replies.items() if not isinstance(reply, RedisProblem)}
+
+
 async def read_registrations(
     former: ClusterAddress, config: Config, client: NodeRegistryClient
 ) -> Registrations:
     """Read the node registry from those servers of the former cluster that answer."""
-    servers = tuple(former_server(url, config) for url in former.urls)
-    quorum = replace(config.quorum, instances=servers, previous=None)
-    replies = await request_all(replace(config, cluster=former.name, quorum=quorum), client.read)
-    return {name: reply for name, reply in replies.items() if not isinstance(reply, RedisProblem)}
+    return await _request_former(former, config, client.read)
+
+
+async def has_no_run_since(former: ClusterAddress, config: Config, since_ms: int) -> bool:
+    """Return whether the former servers prove that no run was called at or after a Unix time.
+
+    A start is stored on a majority, so any majority shows it. A server without any run may have lost its
+    data, and does not count.
+    """
+
+    async def read_last_call_ms(server: RedisServerClient) -> int:
+        return max([run.tick_ms async for runs in read_all_runs(server) for run in runs], default=0)
+
+    last_calls_ms = list(filter(None, (await _request_former(former, config, read_last_call_ms)).values()))
+    return len(last_calls_ms) > len(former.urls) // 2 and max(last_calls_ms) < since_ms
 
 
 class RivalTracker:

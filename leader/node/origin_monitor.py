@@ -25,8 +25,8 @@ from leader.election.rules.elector import Elector
 from leader.election.rules.events import LeadershipEndCause
 from leader.membership.client import NodeRegistryClient
 from leader.membership.registry import NodeRegistry
-from leader.node.former_cluster import RivalTracker, read_registrations
-from leader.node.origin import FILE, decode_origin, encode_origin, update_origin
+from leader.node.former_cluster import RivalTracker, has_no_run_since, read_registrations
+from leader.node.origin import FILE, ClusterAddress, decode_origin, encode_origin, update_origin
 
 CHECK_INTERVAL_NS = 4 * SECOND_NS
 MAX_ABSENCE_NS = 60 * MINUTE_NS
@@ -60,6 +60,8 @@ class OriginMonitor:
         former = origin.former_cluster
         self._tracker = RivalTracker(origin.node, origin.cluster, former) if former else None
         self.former_fingerprint = former.fingerprint if former else ""
+        self.former_active_until_ms = 0
+        """The Unix time up to which the former cluster may have started runs, or 0."""
         if origin.source:
             log.warning("this node is a copy of %s, and leads only if no other node can", origin.source)
             self._rank_as_copy(hands_back=False)
@@ -78,11 +80,6 @@ class OriginMonitor:
     def rivals(self) -> tuple[str, ...]:
         """The nodes of the former cluster for which this one stands aside."""
         return tuple(sorted(self._tracker.rivals or ())) if self._tracker else ()
-
-    @property
-    def former_active_until_ms(self) -> int:
-        """The Unix time up to which the former cluster may have started runs, or 0."""
-        return self._tracker.active_until_ms if self._tracker else 0
 
     def was_left_to_former_cluster(self, tick_ms: int) -> bool:
         """Return whether the former cluster may have started the run of a call.
@@ -135,9 +132,14 @@ class OriginMonitor:
         client, seen_at = NodeRegistryClient(), clock.now_ns()
         while (former := self._origin.former_cluster) and (tracker := self._tracker):
             registrations, earlier = await read_registrations(former, self._config, client), self.rivals
+            was_active = tracker.rivals != frozenset()
+            tracker.update(registrations, alive(), clock.now_ns())
+            active_until_ms = self.former_active_until_ms
+            if was_active or tracker.rivals:
+                active_until_ms = await self._date_last_activity(former, tracker)
             if tracker is not self._tracker:  # an operator has accepted the move meanwhile
                 return
-            tracker.update(registrations, alive(), clock.now_ns())
+            self.former_active_until_ms = active_until_ms
             self._apply_rivals(earlier)
             on_check()
             # A node that is cut off cannot tell whether its former cluster is absent.
@@ -146,6 +148,24 @@ class OriginMonitor:
             elif clock.now_ns() - seen_at >= MAX_ABSENCE_NS:
                 self._end_move()
             await heartbeats.sleep(CHECK_INTERVAL_NS)
+
+    async def _date_last_activity(self, former: ClusterAddress, tracker: RivalTracker) -> int:
+        """Return the Unix time up to which this node leaves the due runs to its former cluster.
+
+        web3 leaves at 02:00:00.4, and cron calls the lines at 02:00:01. By the times alone, web3 may have
+        started these runs, so they would be lost without a report. Therefore the former servers are asked.
+        Later in a minute, a run without a record was rather skipped on purpose, as for a disabled job.
+        """
+        since_due_ms = tracker.active_until_ms % MINUTE_MS
+        due_ms = tracker.active_until_ms - since_due_ms
+        if not due_ms or since_due_ms > MAX_CALL_SPREAD_MS:
+            return tracker.active_until_ms
+        if tracker.rivals:
+            # The rival may be leaving just now. This node cannot lead, so its calls can await the next check.
+            is_open = all(elector.tenure is None for elector in self._electors.values())
+        else:
+            is_open = await has_no_run_since(former, self._config, due_ms)
+        return due_ms - 1 if is_open else tracker.active_until_ms
 
     def _apply_rivals(self, earlier: tuple[str, ...]) -> None:
         if not self.rivals:
@@ -162,7 +182,7 @@ class OriginMonitor:
         self._eligibility.forbid(LeadershipEndCause.MOVED, reason)
 
     def _end_move(self) -> None:
-        self._tracker, self.former_fingerprint = None, ""
+        self._tracker, self.former_fingerprint, self.former_active_until_ms = None, "", 0
         self._origin = replace(self._origin, former_cluster=None)
         self._save()
         self._eligibility.allow(LeadershipEndCause.MOVED)

@@ -74,12 +74,20 @@ def test_rolling_move_by_reloads_repeats_no_run_and_sends_nothing(cluster, cront
         machine.configure(renamed(cluster))
         machine.reload_agent()
     cluster.wait_until("02:03:30")
-    expected = each_minute_from(56, 8)
-    if second == "00":  # it may have started the run, for all that the other node knows
-        assert set(expected) - set(cluster.job("pay").minutes) <= {"01:58"}
-        expected = sorted(set(cluster.job("pay").minutes))
-    assert cluster.job("pay").minutes == expected
+    assert cluster.job("pay").minutes == each_minute_from(56, 8)
     cluster.alerts.expect()
+
+
+@pytest.mark.parametrize("is_crash", [False, True])
+def test_run_starts_on_the_new_side_if_the_last_former_node_ends_just_before_its_call(cluster, is_crash):
+    """That is after the due time, so only the former servers show that it has not started there."""
+    start_on_external_servers(cluster, "a", "b")
+    old, (moved,) = cluster.leader(), cluster.followers()
+    move(moved, renamed(cluster))
+    cluster.wait_until("01:57:00.5")
+    (old.power_off if is_crash else old.shut_down)()
+    cluster.wait_until("01:59:30")
+    assert cluster.job("pay").minutes == each_minute_from(56, 4)
 
 
 def test_crash_of_the_last_former_node_just_after_a_start_repeats_no_run(cluster):
@@ -99,7 +107,6 @@ def test_short_wait_on_a_moved_node_records_no_miss(cluster):
     """The call gives up before the next check of the former cluster, and has seen no leader."""
     start_on_external_servers(cluster, "a", "b", crontab="* * * * * root leader once pay --wait 0s -- pay\n")
     old, (moved,) = cluster.leader(), cluster.followers()
-    cluster.wait_until("01:55:52")  # so that no check falls between the due time and the call
     move(moved, renamed(cluster))
     cluster.wait_until("01:57:30")
     move(old, renamed(cluster))

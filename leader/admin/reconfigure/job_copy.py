@@ -11,10 +11,9 @@ from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.jobs.claims.redis_calls import call_jobs, read_run_digests
+from leader.jobs.claims.redis_calls import call_jobs, read_all_runs
 from leader.jobs.claims.run_cache import RunCache
-from leader.jobs.claims.run_refresh import JOBS_PER_REQUEST
-from leader.jobs.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
+from leader.jobs.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
 from leader.redis_client.fanout import request_all
@@ -34,13 +33,8 @@ def copy_jobs(old: Config, new: Config) -> None:
     cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS
 
     async def read(instance: RedisServerClient) -> None:
-        jobs = list(await read_run_digests(instance))
-        # One reply with all jobs would exceed the size limit, and would block the server.
-        for first in range(0, len(jobs), JOBS_PER_REQUEST):
-            calls = [JobRunsRedisRequest(job, ReadRuns()) for job in jobs[first : first + JOBS_PER_REQUEST]]
-            reply = await call_jobs(instance, calls, timeout_ns=REQUEST_TIMEOUT_NS)
-            for result in reply.results:
-                cache.on_reply(instance.name, result.runs, now_ns())
+        async for runs in read_all_runs(instance):
+            cache.on_reply(instance.name, runs, now_ns())
 
     async def write(instance: RedisServerClient) -> None:
         for job in cache.jobs():  # one script call per job, so that none delays the heartbeats

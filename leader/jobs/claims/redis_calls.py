@@ -1,6 +1,6 @@
 """The calls of `jobs.lua` and `run_digests.lua` on one Redis server."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from leader.jobs.claims import wire
@@ -9,13 +9,16 @@ from leader.jobs.claims.runs import (
     ClaimTableLimit,
     JobRunsRedisRequest,
     JobsLuaScriptReply,
+    ReadRuns,
 )
-from leader.redis_client.client import RedisServerClient
+from leader.model.runs import RunRecord
+from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.script import LuaScript
 
 JOBS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("jobs.lua"))
 RUN_DIGESTS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("run_digests.lua"))
+JOBS_PER_REQUEST = 10
 
 
 async def call_jobs(
@@ -63,3 +66,14 @@ async def read_run_digests(instance: RedisServerClient) -> dict[str, str]:
         return wire.decode_digests(reply)
 
     return await instance.exchange_bulk(read)
+
+
+async def read_all_runs(instance: RedisServerClient) -> AsyncIterator[tuple[RunRecord, ...]]:
+    """Yield the stored runs of each job. It raises the errors of `call_jobs`."""
+    jobs = list(await read_run_digests(instance))
+    # One reply with all jobs would exceed the size limit, and would block the server.
+    for first in range(0, len(jobs), JOBS_PER_REQUEST):
+        calls = [JobRunsRedisRequest(job, ReadRuns()) for job in jobs[first : first + JOBS_PER_REQUEST]]
+        reply = await call_jobs(instance, calls, timeout_ns=REQUEST_TIMEOUT_NS)
+        for result in reply.results:
+            yield result.runs

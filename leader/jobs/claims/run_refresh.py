@@ -19,6 +19,7 @@ from leader.base import clock
 from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.election.rules.calls import LeaseRecordVersion
 from leader.election.rules.events import Instant
+from leader.jobs.claims.redis_calls import JOBS_PER_REQUEST
 from leader.jobs.claims.run_cache import CachedRun, RunCache
 from leader.jobs.claims.run_reports import RedisJobRequestWorker, RunsByJob
 from leader.jobs.claims.runs import JobRunsRedisRequest, ReadRuns
@@ -29,7 +30,6 @@ from leader.redis_client.paging import AdaptivePageSize
 INTERVAL_NS = MINUTE_NS
 FETCH_TIMEOUT_S = 3.0
 """How long one server may delay a refresh. It is independent of the lease because users wait for it."""
-JOBS_PER_REQUEST = 10
 
 ReplyT = TypeVar("ReplyT")
 RunsByServer = Mapping[str, tuple[RunRecord, ...]]

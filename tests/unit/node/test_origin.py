@@ -2,6 +2,8 @@
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -10,6 +12,7 @@ from leader.base.durations import SECOND_NS
 from leader.config.load import from_document
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import encode
+from leader.node import former_cluster, origin_monitor
 from leader.node.former_cluster import RivalTracker, former_server
 from leader.node.origin import FILE, decode_origin, encode_origin, update_origin
 from tests.unit.agent.offline_agent import offline_agent
@@ -170,5 +173,55 @@ async def test_call_is_left_to_the_former_cluster_if_that_was_active_when_it_was
     """Cron's calls differ by a second or two between nodes. A timer may also call later in the minute."""
     (tmp_path / FILE).write_text(encode_origin(SAVED))
     with offline_agent(tmp_path) as agent:
-        agent._origin._tracker.active_until_ms = WALL_MS + int(active_until_s * 1000)
+        agent._origin.former_active_until_ms = WALL_MS + int(active_until_s * 1000)
         assert agent.cluster.was_left_to_former_cluster(WALL_MS + call_s * 1000) is is_left
+
+
+@pytest.mark.parametrize(
+    ("last_calls_ms", "is_proven"),
+    [
+        ((999, 999, 999), True),
+        ((999, 1), True),
+        ((999, 999, 0), True),
+        ((999, 999, 1000), False),
+        ((999, 0, 0), False),
+        ((999,), False),
+        ((), False),
+    ],
+)
+async def test_only_a_majority_with_older_runs_proves_that_the_former_cluster_started_none(
+    monkeypatch, last_calls_ms, is_proven
+):
+    """A server that does not answer is left out, and 0 stands for one without runs."""
+
+    async def request_all(_config, _request):
+        return dict(enumerate(last_calls_ms))
+
+    monkeypatch.setattr(former_cluster, "request_all", request_all)
+    cluster = replace(SAVED.cluster, urls=tuple(f"redis://r{number}:6379/0" for number in (1, 2, 3)))
+    assert await former_cluster.has_no_run_since(cluster, config(), 1000) is is_proven
+
+
+@pytest.mark.parametrize(
+    ("active_until_s", "rivals", "leads", "has_no_run", "is_minute_open"),
+    [
+        (0, (), False, True, True),
+        (5, (), False, True, True),
+        (5.001, (), False, True, False),
+        (1, (), False, False, False),
+        (1, ("b",), False, False, True),
+        (1, ("b",), True, True, False),
+    ],
+)
+async def test_minute_stays_open_only_with_proof_or_while_this_node_cannot_lead(
+    tmp_path, monkeypatch, active_until_s, rivals, leads, has_no_run, is_minute_open
+):
+    """A leader whose rival has just returned must give the minute up at once."""
+    monkeypatch.setattr(origin_monitor, "has_no_run_since", AsyncMock(return_value=has_no_run))
+    (tmp_path / FILE).write_text(encode_origin(SAVED))
+    with offline_agent(tmp_path) as agent:
+        monitor, until_ms = agent._origin, WALL_MS + round(active_until_s * 1000)
+        monitor._electors = {"default": SimpleNamespace(tenure=object() if leads else None)}
+        tracker = SimpleNamespace(active_until_ms=until_ms, rivals=frozenset(rivals))
+        expected_ms = WALL_MS - 1 if is_minute_open else until_ms
+        assert await monitor._date_last_activity(SAVED.cluster, tracker) == expected_ms

@@ -9,9 +9,9 @@ from leader.base import clock
 from leader.base.clock import now_ns, wall_ms
 from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.election.rules.calls import LeaseRecordVersion
-from leader.jobs.claims.redis_calls import call_jobs
+from leader.jobs.claims.redis_calls import JOBS_PER_REQUEST, call_jobs
 from leader.jobs.claims.run_cache import RunCache
-from leader.jobs.claims.run_refresh import JOBS_PER_REQUEST, ChangedRunFetcher, RunCacheRefreshSchedule
+from leader.jobs.claims.run_refresh import ChangedRunFetcher, RunCacheRefreshSchedule
 from leader.jobs.claims.run_reports import RedisJobRequestWorker
 from leader.jobs.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.model.runs import RunRecord, RunState
