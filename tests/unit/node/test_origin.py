@@ -3,7 +3,6 @@
 import json
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -203,25 +202,30 @@ async def test_only_a_majority_with_older_runs_proves_that_the_former_cluster_st
 
 
 @pytest.mark.parametrize(
-    ("active_until_s", "rivals", "leads", "has_no_run", "is_minute_open"),
+    ("active_until_s", "facts", "is_minute_open"),
     [
-        (0, (), False, True, True),
-        (5, (), False, True, True),
-        (5.001, (), False, True, False),
-        (1, (), False, False, False),
-        (1, ("b",), False, False, True),
-        (1, ("b",), True, True, False),
+        (0, {"proof"}, True),
+        (5, {"proof"}, True),
+        (5.001, {"proof"}, False),
+        (1, set(), False),
+        (1, {"rival"}, True),
+        (1, {"rival", "leads", "proof"}, False),
     ],
+    ids=lambda value: "+".join(sorted(value)) if isinstance(value, set) else None,
 )
 async def test_minute_stays_open_only_with_proof_or_while_this_node_cannot_lead(
-    tmp_path, monkeypatch, active_until_s, rivals, leads, has_no_run, is_minute_open
+    tmp_path, monkeypatch, active_until_s, facts, is_minute_open
 ):
     """A leader whose rival has just returned must give the minute up at once."""
-    monkeypatch.setattr(origin_monitor, "has_no_run_since", AsyncMock(return_value=has_no_run))
+
+    async def has_no_run_since(_former, _config, since_ms):
+        return "proof" in facts and since_ms == WALL_MS
+
+    monkeypatch.setattr(origin_monitor, "has_no_run_since", has_no_run_since)
     (tmp_path / FILE).write_text(encode_origin(SAVED))
     with offline_agent(tmp_path) as agent:
         monitor, until_ms = agent._origin, WALL_MS + round(active_until_s * 1000)
-        monitor._electors = {"default": SimpleNamespace(tenure=object() if leads else None)}
-        tracker = SimpleNamespace(active_until_ms=until_ms, rivals=frozenset(rivals))
+        monitor._electors = {"default": SimpleNamespace(tenure=object() if "leads" in facts else None)}
+        tracker = SimpleNamespace(active_until_ms=until_ms, rivals={"b"} if "rival" in facts else set())
         expected_ms = WALL_MS - 1 if is_minute_open else until_ms
         assert await monitor._date_last_activity(SAVED.cluster, tracker) == expected_ms
