@@ -136,7 +136,7 @@ class OriginMonitor:
             tracker.update(registrations, alive(), clock.now_ns())
             active_until_ms = self.former_active_until_ms
             if was_active or tracker.rivals:
-                active_until_ms = await self._date_last_activity(former, tracker)
+                active_until_ms = await self._find_last_active_ms(former, tracker)
             if tracker is not self._tracker:  # an operator has accepted the move meanwhile
                 return
             self.former_active_until_ms = active_until_ms
@@ -149,7 +149,7 @@ class OriginMonitor:
                 self._end_move()
             await heartbeats.sleep(CHECK_INTERVAL_NS)
 
-    async def _date_last_activity(self, former: ClusterAddress, tracker: RivalTracker) -> int:
+    async def _find_last_active_ms(self, former: ClusterAddress, tracker: RivalTracker) -> int:
         """Return the Unix time up to which this node leaves the due runs to its former cluster.
 
         web3 leaves at 02:00:00.4, and cron calls the lines at 02:00:01. By the times alone, web3 may have

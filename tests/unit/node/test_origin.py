@@ -228,4 +228,4 @@ async def test_minute_stays_open_only_with_proof_or_while_this_node_cannot_lead(
         monitor._electors = {"default": SimpleNamespace(tenure=object() if "leads" in facts else None)}
         tracker = SimpleNamespace(active_until_ms=until_ms, rivals={"b"} if "rival" in facts else set())
         expected_ms = WALL_MS - 1 if is_minute_open else until_ms
-        assert await monitor._date_last_activity(SAVED.cluster, tracker) == expected_ms
+        assert await monitor._find_last_active_ms(SAVED.cluster, tracker) == expected_ms
