@@ -46,6 +46,8 @@ class VerdictMessage(NamedTuple):
     """None if the message only counts further problems like the one before it."""
     details: tuple[str, ...] = ()
     """For a lost majority, why each Redis server has no vote."""
+    remedy: str = ""
+    """What to do: a command or a short instruction. It is empty only if `problem` is None."""
 
     @property
     def style(self) -> str:
@@ -77,7 +79,8 @@ def verdict_messages(
             command = "" if problem.properties.shows_command else printable(problem.command)
             text = describe_problem(problem, verdict.report.now_ms)
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
-            messages.append(VerdictMessage(severity_of(problem), text, command, problem, details))
+            remedy = printable(problem.remedy)
+            messages.append(VerdictMessage(severity_of(problem), text, command, problem, details, remedy))
         if more := len(problems) - len(listed):
             is_failure = kind == ProblemKind.FAILED
             rest = (

@@ -10,7 +10,15 @@ from typing import Any, ClassVar
 
 from leader.base.immutable import immutable
 from leader.model.faults import FaultText
-from leader.problems.kinds import KindProperties, ProblemKind, ProblemScope, ProblemVariant, properties_of
+from leader.problems.kinds import (
+    DOCTOR,
+    STATUS,
+    KindProperties,
+    ProblemKind,
+    ProblemScope,
+    ProblemVariant,
+    properties_of,
+)
 
 REFUSAL_CODES = ("crontab-refused", "crontab-no-command")
 """The doctor's findings for a line that its guard rejects. A problem's `subject` begins with the code."""
@@ -81,6 +89,11 @@ class Problem:
     def message(self) -> str:
         """The whole sentence."""
         return str(FaultText(self.fault, self.cause, self.note, self.advice))
+
+    @property
+    def remedy(self) -> str:
+        """The one thing to do about it: a command or a short instruction."""
+        return DOCTOR if self.command == STATUS else self.command or self.properties.remedy
 
     @property
     def shown_job(self) -> str:
