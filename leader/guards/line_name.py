@@ -113,15 +113,15 @@ def _sha256(data: bytes) -> bytes:
 # A minimal shell tokenizer.
 
 
-def split_commands(line: bytes, *, keep_substitutions: bool = False) -> list[list[str]]:
+def split_commands(line: bytes) -> list[list[str]]:
     """Split a shell line into commands and words: `a -x | b` becomes `[["a", "-x"], ["b"]]`.
 
     Quotes and redirections are removed, and the bytes are decoded as Latin-1. A command substitution becomes
-    `SUBSTITUTED`, unless it is kept for display.
+    `SUBSTITUTED`.
     """
     commands: list[list[str]] = [[]]
     is_target = False
-    for token, is_operator in _tokens(line.decode("latin-1"), keep_substitutions=keep_substitutions):
+    for token, is_operator in shell_tokens(line.decode("latin-1")):
         if not is_operator:
             commands[-1] += [] if is_target else [token]
             is_target = False
@@ -133,8 +133,8 @@ def split_commands(line: bytes, *, keep_substitutions: bool = False) -> list[lis
     return [words for words in commands if words]
 
 
-def _tokens(text: str, *, keep_substitutions: bool = False) -> Iterator[tuple[str, bool]]:
-    """Yield (token, is_operator) for each word and operator."""
+def shell_tokens(text: str, *, keep_substitutions: bool = False) -> Iterator[tuple[str, bool]]:
+    """Yield (token, is_operator) for each word and operator. `keep_substitutions` is for display."""
     index = 0
     while index < len(text):
         begin, value = index, ""

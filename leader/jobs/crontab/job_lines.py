@@ -14,7 +14,7 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT, choose_client_socket
-from leader.base.sanitize import printable
+from leader.base.sanitize import looks_generated, printable
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.errors import Refused
 from leader.jobs.crontab.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
@@ -30,6 +30,7 @@ from leader.jobs.crontab.dialects import CronDialect
 from leader.jobs.crontab.host import local_host
 from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines, schedule_text
 from leader.jobs.crontab.parser import CronHostEnvironment, CrontabLine, ParsedCrontab
+from leader.jobs.crontab.short_commands import ShortCommands, short_commands
 from leader.jobs.crontab.syntax import CronEntry
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
@@ -146,6 +147,12 @@ def read_claiming_commands(
             if entry := claiming_entry(crontab, line, view.ask_reason):
                 commands[view] = printable(entry.line[entry.start :].replace("\t", " "))
     return commands
+
+
+def read_short_commands(report: JobStatusReport) -> ShortCommands:
+    """Return the shortened commands for a summary. If all jobs have chosen names, no crontab is read."""
+    has_generated_name = any(looks_generated(job.job) for job in report.jobs)
+    return short_commands(report, read_commands(report)) if has_generated_name else {}
 
 
 def read_labels(report: JobStatusReport) -> JobLabels:
