@@ -35,6 +35,12 @@ class RemovedJobs:
         """The jobs whose removal will be recorded as `NAMED`."""
         self._in_broken_files: set[JobKey] = set()
         """The jobs whose lines are ignored or unguarded. An older agent records them as removed."""
+        self.changes = 0
+        """Counts the changes of the table, for caches."""
+        table.listeners.append(self._count_change)
+
+    def _count_change(self, _name: str) -> None:
+        self.changes += 1
 
     def __contains__(self, key: object) -> bool:
         """Return whether the job with this key is remembered as removed."""
@@ -46,12 +52,15 @@ class RemovedJobs:
         """Return the jobs that are or were removed."""
         return [(job, election) for job, _, election in (name.partition(":") for name in self._table)]
 
+    def had_generated_name(self, key: JobKey) -> bool:
+        """Return whether a job is recorded as removed, and nobody had chosen its name."""
+        return self._table.get(record_key(key)) is True and looks_generated(key[0])
+
     def named_removal_ms(self, key: JobKey) -> int | None:
         """Return when a job was removed, unless its name is generated. Those change with every edit."""
-        name = record_key(key)
-        if key not in self or (looks_generated(key[0]) and self._table[name] != NAMED):
+        if key not in self or self.had_generated_name(key):
             return None
-        return self._table.records[name].version
+        return self._table.records[record_key(key)].version
 
     def update(self, state: ClusterState) -> Steps[None]:
         """Remember the jobs that have left all crontabs, and forget those that are scheduled again."""
@@ -67,7 +76,7 @@ class RemovedJobs:
         own = state.inventories.get(state.view.node)
         for history in state.jobs.values():
             if line := state.lines.get(history.key):
-                if line.command_digest is not None and looks_generated(line.job):  # only a named line has one
+                if looks_generated(line.job) and not line.has_generated_name:
                     self._named.add(history.key)
                 # Another node's lines may predate the removal, which needs all crontabs to be recorded again.
                 is_own_line = own is not None and bool(own.job_lines(*history.key))
