@@ -220,6 +220,52 @@ class ClusterStatusView:
 
 
 @immutable
+class NodeFaultView:
+    """The faults of a live node for which `NodeView` has no field."""
+
+    name: str
+    cron_fault: str = ""
+    """The worst `CronReadiness` of its elections, if that is a fault."""
+    disk_fault: str = ""
+    """What is wrong with the disk of its state directory, such as "is full"."""
+    source: str = ""
+    """The live node of which it is a copy."""
+
+
+@immutable
+class StoppedNodeView:
+    """A node whose agent was shut down in the last day."""
+
+    name: str
+    ms_ago: int
+
+
+@immutable
+class NodeDetails:
+    """What the screens show about the nodes beyond `ClusterStatusView`, whose JSON schema is closed."""
+
+    faults: tuple[NodeFaultView, ...] = ()
+    stopped: tuple[StoppedNodeView, ...] = ()
+    """The most recent of the `stopped_count` nodes, newest first."""
+    stopped_count: int = 0
+
+
+NO_NODE_DETAILS = NodeDetails()
+
+
+@immutable
+class DetailedStatusView(ClusterStatusView):
+    """The status in `/v1/verdict`, from which the screens are drawn."""
+
+    node_details: NodeDetails = NO_NODE_DETAILS
+
+
+def node_details(view: ClusterStatusView) -> NodeDetails:
+    """Return the details of the nodes, which are empty unless the status comes from a verdict."""
+    return view.node_details if isinstance(view, DetailedStatusView) else NO_NODE_DETAILS
+
+
+@immutable
 class RunView:
     """One scheduled run of a job, as shown in status output.
 

@@ -12,18 +12,22 @@ from typing import Any, TypeVar, cast
 from leader.base.sanitize import printable
 from leader.base.snapshot import (
     ClusterStatusView,
+    DetailedStatusView,
     ElectionRole,
     ElectionView,
     HostResourceUsage,
     JobView,
     LeadershipHistoryView,
     LeadershipPeriodView,
+    NodeDetails,
+    NodeFaultView,
     NodePauseView,
     NodeView,
     RedisServerView,
     RunView,
     ServerLeaseView,
     StallOrClockJumpView,
+    StoppedNodeView,
 )
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
@@ -40,15 +44,19 @@ def _optional(model: type) -> FieldDecoder:
     return lambda value: None if value is None else _decode_dataclass(model, value)
 
 
+STATUS_DECODERS: dict[str, FieldDecoder] = {
+    "elections": _tuple_of(ElectionView),
+    "instances": _tuple_of(RedisServerView),
+    "nodes": _tuple_of(NodeView),
+    "jobs": _tuple_of(JobView),
+    "pause": _optional(NodePauseView),
+    "other_clusters": tuple,
+}
 FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
-    ClusterStatusView: {
-        "elections": _tuple_of(ElectionView),
-        "instances": _tuple_of(RedisServerView),
-        "nodes": _tuple_of(NodeView),
-        "jobs": _tuple_of(JobView),
-        "pause": _optional(NodePauseView),
-        "other_clusters": tuple,
-    },
+    ClusterStatusView: STATUS_DECODERS,
+    DetailedStatusView: STATUS_DECODERS
+    | {"node_details": lambda value: _decode_dataclass(NodeDetails, value)},
+    NodeDetails: {"faults": _tuple_of(NodeFaultView), "stopped": _tuple_of(StoppedNodeView)},
     ElectionView: {"role": ElectionRole, "votes": _tuple_of(ServerLeaseView)},
     LeadershipHistoryView: {
         "leaderships": _tuple_of(LeadershipPeriodView),
@@ -63,12 +71,13 @@ FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
 
 
 def read_agent(document: Mapping[str, Any]) -> ClusterStatusView:
-    """Decode the response of `/v1/status`.
+    """Decode the response of `/v1/status`, or the status in a verdict.
 
     Raises:
         ValueError: A field is missing or invalid.
     """
-    return _decode_response(ClusterStatusView, document, "the status")
+    model = DetailedStatusView if "node_details" in document else ClusterStatusView
+    return _decode_response(model, document, "the status")
 
 
 def read_job(document: Mapping[str, Any]) -> JobView:

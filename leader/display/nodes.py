@@ -1,0 +1,201 @@
+"""A node's short name, state, style and reason, as every screen shows them."""
+
+from collections.abc import Iterable, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from leader.base.sanitize import printable
+from leader.base.snapshot import (
+    MOVED_REASON,
+    REJECTED_REASON,
+    ClusterStatusView,
+    ElectionRole,
+    NodeFaultView,
+    NodeView,
+    node_details,
+)
+from leader.display.formatting import NOTE_STYLE, cell, whole_duration
+from leader.display.local_time import with_local_times
+from leader.display.short_names import ShortNames
+from leader.display.table import StyledText
+from leader.model.cron_readiness import CronReadiness
+
+
+class NodeState(StrEnum):
+    """Whether a node can lead and run jobs. If several faults apply, the one listed first is shown."""
+
+    SILENT = "silent"
+    REJECTED = "rejected"
+    PAUSED = "paused"
+    MOVED = "moved"
+    UNFIT = "unfit"
+    CUT_OFF = "cut off"
+    NO_CRON = "no cron"
+    CRON_FAULT = "cron fault"
+    """Cron runs, but does not start the jobs. For example, their crontab is missing."""
+    DISK_FULL = "disk full"
+    COPY = "copy"
+    READY = "ready"
+    UNKNOWN = "unknown"
+    """This node has no majority, so every other one would look silent."""
+    STOPPED = "stopped"
+    """Its agent was shut down in the last day."""
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether the state asks for attention."""
+        return self not in (NodeState.READY, NodeState.UNKNOWN, NodeState.STOPPED)
+
+
+class NodePresenter(NamedTuple):
+    """One node on a screen. `describe_nodes` creates them."""
+
+    name: str
+    short_name: str
+    state: NodeState
+    reason: str = ""
+    """Why it has that state, with short names and local times; empty if the state says it all."""
+    seen_ms_ago: int = 0
+    is_this_node: bool = False
+    led_elections: tuple[str, ...] = ()
+    has_several_elections: bool = False
+    entry: NodeView | None = None
+    """What it has last published, such as its version and load; None if it has stopped."""
+
+    @property
+    def has_fault(self) -> bool:
+        """Whether it should run jobs, but cannot or should not."""
+        return self.state.is_fault
+
+    @property
+    def is_observer(self) -> bool:
+        """Whether it only observes in all its elections."""
+        return self.entry is not None and set(self.entry.roles.values()) == {ElectionRole.OBSERVER}
+
+    @property
+    def live_entry(self) -> NodeView | None:
+        """The `entry`, unless it may be out of date."""
+        return None if self.state in (NodeState.SILENT, NodeState.UNKNOWN) else self.entry
+
+    @property
+    def style(self) -> str:
+        """The colour of its state."""
+        return "yellow" if self.has_fault else "" if self.state is NodeState.READY else NOTE_STYLE
+
+    def name_cell(self) -> StyledText:
+        """Return the short name, in bold for this node. A pipe gets the exact name."""
+        style = "bold" if self.is_this_node else NOTE_STYLE if self.state is NodeState.STOPPED else ""
+        return StyledText(self.short_name, style, printable(self.name))
+
+    def state_cell(self) -> StyledText:
+        """Return the state alone, for a table that has its own columns for the role and the age."""
+        return StyledText(self.state.value, self.style)
+
+    def label(self) -> StyledText:
+        """Return the role and the state, such as `leads`, `ready`, `leads, no cron`, `silent for 2m`."""
+        leads = f"leads {len(self.led_elections)}" if self.has_several_elections else "leads"
+        match self.state:
+            case NodeState.READY if self.led_elections:
+                return StyledText(leads, "bold green")
+            case NodeState.READY if self.is_observer:
+                return StyledText("observer", NOTE_STYLE)
+            case NodeState.SILENT:
+                return StyledText(f"silent for {whole_duration(self.seen_ms_ago)}", "bold yellow")
+            case NodeState.STOPPED:
+                return StyledText(f"stopped {whole_duration(self.seen_ms_ago)} ago", NOTE_STYLE)
+            case state if state.is_fault:
+                return StyledText(f"{leads}, {state}" if self.led_elections else state.value, "bold yellow")
+        return self.state_cell()
+
+    def reason_cell(self) -> StyledText:
+        """Return the reason, or `-`."""
+        return cell(self.reason, self.style)
+
+
+def describe_nodes(view: ClusterStatusView) -> list[NodePresenter]:
+    """Describe the registered nodes by name, followed by the most recently stopped ones.
+
+    `unlisted_stopped_count` counts the other stopped nodes.
+    """
+    names, details = ShortNames.of(view), node_details(view)
+    faults = {each.name: each for each in details.faults}
+    led: dict[str, list[str]] = {}
+    for election in view.elections:
+        led.setdefault(election.leader, []).append(election.election)
+    nodes = []
+    for node in view.nodes:
+        state, reason = _find_state(view, node, faults.get(node.name) or NodeFaultView(node.name))
+        nodes.append(
+            NodePresenter(
+                node.name,
+                names.node(node.name),
+                state,
+                printable(names.in_text(with_local_times(reason))),
+                node.seen_ms_ago,
+                is_this_node=node.name == view.node,
+                led_elections=tuple(led.get(node.name, ())),
+                has_several_elections=len(view.elections) > 1,
+                entry=node,
+            )
+        )
+    return nodes + [
+        NodePresenter(each.name, names.node(each.name), NodeState.STOPPED, "", each.ms_ago)
+        for each in details.stopped
+    ]
+
+
+def unlisted_stopped_count(view: ClusterStatusView) -> int:
+    """Return the number of stopped nodes that `describe_nodes` leaves out."""
+    details = node_details(view)
+    return max(0, details.stopped_count - len(details.stopped))
+
+
+def most_relevant(nodes: Sequence[NodePresenter], max_count: int) -> list[NodePresenter]:
+    """Choose the nodes for `max_count` rows: faults first, and stopped nodes last.
+
+    While all running nodes fit, a change of leader moves no row.
+    """
+    is_crowded = len(running_nodes(nodes)) > max_count
+
+    def rank(node: NodePresenter) -> tuple[int, ...]:
+        # Crashed replicas can leave hundreds of silent names, which must not hide a live node's fault.
+        silence_ms = node.seen_ms_ago if node.state is NodeState.SILENT else 0
+        roles = (not node.led_elections, not node.is_this_node) if is_crowded else ()
+        return node.state is NodeState.STOPPED, not node.has_fault, silence_ms * is_crowded, *roles
+
+    return sorted(nodes, key=rank)[:max_count]
+
+
+def running_nodes(nodes: Iterable[NodePresenter]) -> list[NodePresenter]:
+    """Return the nodes that a count such as "2 of 3 ready" covers: all but the stopped ones."""
+    return [node for node in nodes if node.state is not NodeState.STOPPED]
+
+
+def _find_state(view: ClusterStatusView, node: NodeView, faults: NodeFaultView) -> tuple[NodeState, str]:
+    """Return a registered node's state and the reason for it."""
+    if view.tolerates < 0:  # no entry can be read or written, not even this node's own
+        if node.name != view.node:
+            return NodeState.UNKNOWN, ""
+        return (NodeState.PAUSED, node.reason) if node.paused else (NodeState.CUT_OFF, "")
+    if node.seen_ms_ago >= view.lease_ms:  # all else that it has published may be out of date
+        return NodeState.SILENT, ""
+    has_full_disk = bool(faults.disk_fault) or faults.cron_fault == CronReadiness.NO_SPACE
+    disk_reason = f"its disk {faults.disk_fault}" if faults.disk_fault else node.reason
+    # The status has no fields for a rejection and a move, only these prefixes. Any other reason of a node
+    # that is neither paused nor unfit is about its cron.
+    checks = (
+        (node.reason.startswith(REJECTED_REASON), NodeState.REJECTED, node.reason),
+        (node.paused, NodeState.PAUSED, node.reason),
+        (node.reason.startswith(MOVED_REASON), NodeState.MOVED, node.reason),
+        (not node.fit, NodeState.UNFIT, node.reason),
+        (not node.sees_majority, NodeState.CUT_OFF, "it cannot reach a majority of the Redis servers"),
+        (faults.cron_fault == CronReadiness.NO_DAEMON, NodeState.NO_CRON, node.reason),
+        (node.reason and faults.cron_fault != CronReadiness.NO_SPACE, NodeState.CRON_FAULT, node.reason),
+        (has_full_disk, NodeState.DISK_FULL, disk_reason),
+        (
+            faults.source,
+            NodeState.COPY,
+            f"cloned from {faults.source}, so it leads only if no other node can",
+        ),
+    )
+    return next(((state, reason) for applies, state, reason in checks if applies), (NodeState.READY, ""))

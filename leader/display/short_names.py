@@ -1,0 +1,188 @@
+"""Short names of nodes and Redis servers, for a terminal and the web page. Pipes and JSON keep exact names.
+
+    ip-10-0-1-23.eu-west-1.compute.internal          ip-10-0-1-23
+    ip-10-0-1-23.eu-west-1.compute.internal:7380/0   ip-10-0-1-23, and ip-10-0-1-23:7380 in a sentence
+
+`leader step-down --to` and `leader forget` accept a node's short name.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from functools import lru_cache
+
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView, node_details
+from leader.display.table import EMPTY_VALUE, StyledText
+
+MAX_PLAIN_NAME_CHARS = 14
+"""A name with one dot, such as `web.prod`, is taken for a host and its domain only if it is longer."""
+SERVER_ADDRESS = r"(.+)(:\d+)(/\d+)"
+NAME_IN_TEXT = r"(?<![\w.@/-])(?<!--to )(?<!ssh )(?<!forget )(?<!logs )[\w.-]*\w(?::\d+/\d+)?"
+"""A whole word or a server's address, unless it is a command's argument or part of a path or a URL."""
+WORD_SEPARATORS = "-._:/"
+ELLIPSIS = "…"
+
+
+class ShortNames:
+    """The short names of one cluster. They are printable, and no two nodes or servers get the same one."""
+
+    def __init__(self, nodes: Iterable[str] = (), servers: Sequence[str] = ()) -> None:
+        names = set(filter(None, nodes))
+        self._host_counts = Counter(host for name in names for host in _host_names(name))
+        self._nodes = {name: self._without_domain(name, own_count=1) for name in names}
+        self._servers = _server_names(servers, keeps_port=False)
+        in_text = self._nodes | _server_names(servers, keeps_port=True)
+        self._replacements = {name: short for name, short in in_text.items() if name != short}
+
+    @staticmethod
+    def of(view: ClusterStatusView, other_nodes: Iterable[str] = ()) -> "ShortNames":
+        """Return the names of a status, and of further nodes such as former leaders. The result is cached."""
+        nodes = {view.node, *other_nodes, *(election.leader for election in view.elections)}
+        nodes.update(node.name for node in view.nodes)
+        nodes.update(node.name for node in node_details(view).stopped)
+        return _cached_names(frozenset(nodes), tuple(server.name for server in view.instances))
+
+    def node(self, name: str, width: int | None = None) -> str:
+        """Return a node's name without its domain, in at most `width` columns. The node may be unknown."""
+        short = self._nodes.get(name) or self._without_domain(name, own_count=0)
+        return _fit(short, self._nodes.values(), width)
+
+    def server(self, name: str, width: int | None = None) -> str:
+        """Return a Redis server's name without what all servers share, in at most `width` columns."""
+        return _fit(self._servers.get(name) or printable(name), self._servers.values(), width)
+
+    def in_text(self, text: str) -> str:
+        """Shorten the names in a sentence. Those in a command stay, since `ssh` may need the domain."""
+        if not self._replacements:
+            return text
+        return re.sub(NAME_IN_TEXT, lambda word: self._replacements.get(word[0], word[0]), text)
+
+    def node_cell(self, name: str, style: str = "") -> StyledText:
+        """Return a table cell with a node's short name, or `-`. A pipe gets the exact name."""
+        return StyledText(self.node(name) or EMPTY_VALUE, style, printable(name))
+
+    def server_cell(self, name: str, style: str = "") -> StyledText:
+        """Return a table cell with a Redis server's short name. A pipe gets the exact name."""
+        return StyledText(self.server(name), style, printable(name))
+
+    def in_cell(self, cell: StyledText) -> StyledText:
+        """Shorten the names in a cell's sentence. A pipe gets it unchanged."""
+        text = self.in_text(cell.text)
+        return (
+            cell if text == cell.text else cell._replace(text=text, piped_text=cell.piped_text or cell.text)
+        )
+
+    def _without_domain(self, name: str, own_count: int) -> str:
+        """Keep as many labels as tell a node from the others: `web1.eu` beside `web1.us.example.com`."""
+        hosts = _host_names(name)
+        return printable(next((host for host in hosts if self._host_counts[host] <= own_count), name))
+
+
+_cached_names = lru_cache(maxsize=4)(ShortNames)
+
+
+def _has_domain(name: str) -> bool:
+    """Return whether a name looks like a fully qualified host name, unlike `10.0.1.23` and `web.1`."""
+    host, *domain = name.split(".")
+    is_long = len(domain) > 1 or len(name) > MAX_PLAIN_NAME_CHARS
+    return bool(host and domain) and is_long and domain[-1][:1].isalpha()
+
+
+def _host_names(name: str) -> list[str]:
+    """Return what a node could be called, shortest first: `a`, `a.example` and `a.example.com`."""
+    if not _has_domain(name):
+        return [name]
+    labels = name.split(".")
+    return [".".join(labels[: count + 1]) for count in range(len(labels))]
+
+
+def _server_names(names: Sequence[str], *, keeps_port: bool) -> dict[str, str]:
+    """Drop the database, the port and the end of the domain, each only if all addresses share it.
+
+    Unlike a node's name, an address is typed into a file. A domain that differs may be the typo that the
+    reader is looking for. A name that somebody chose stays as it is.
+    """
+    matches = (re.fullmatch(SERVER_ADDRESS, name) for name in names if not name.startswith("/"))
+    addresses = [found for found in matches if found]
+    hosts, ports, databases = ({found[group] for found in addresses} for group in (1, 2, 3))
+    domain = ""
+    if len(hosts) > 1 and all(map(_has_domain, hosts)):
+        shared_end = _common_prefix([host[::-1] for host in hosts])[::-1]
+        domain = "".join(shared_end.partition(".")[1:])
+    has_port = keeps_port or len(ports) > 1 or len(hosts) == 1
+    short = {name: name for name in names} | {
+        found[0]: found[1].removesuffix(domain) + found[2] * has_port + found[3] * (len(databases) > 1)
+        for found in addresses
+    }
+    is_distinct = len(set(short.values())) == len(short)
+    return {name: printable(short[name] if is_distinct else name) for name in names}
+
+
+# Names that are still too long for their column.
+
+
+def _fit(name: str, others: Collection[str], width: int | None) -> str:
+    if width is None or len(name) <= width:
+        return name
+    return _fit_all(frozenset(each for each in (name, *others) if len(each) > width), max(1, width))[name]
+
+
+@lru_cache(maxsize=64)  # a timeline has many widths, and each of its redraws needs the same ones
+def _fit_all(names: frozenset[str], width: int) -> dict[str, str]:
+    """Shorten names that are all longer than `width`, so that they stay distinct.
+
+    Cutting out the middle suits most names. But it turns `production-eu-01-worker` and
+    `production-eu-02-worker` into the same `product…worker`, so such names show the part in which they
+    differ: `…01-worker`. If that is not enough either, they are numbered.
+    """
+    groups: dict[str, list[str]] = {}
+    for name in sorted(names):
+        groups.setdefault(_without_middle(name, width), []).append(name)
+    if len(groups) == len(names):
+        return {group[0]: short for short, group in groups.items()}
+    for attempt in ([sorted(names)], groups.values()):
+        fitted = {name: short for group in attempt for name, short in _from_difference(group, width).items()}
+        if len(set(fitted.values())) == len(names):
+            return fitted
+    numbered = ((name, f"#{number}") for number, name in enumerate(sorted(names), 1))
+    return {name: (_without_middle(name, width - len(tag)) + tag)[-width:] for name, tag in numbered}
+
+
+def _without_middle(name: str, width: int) -> str:
+    """Replace the middle of a name with an ellipsis. A number is never cut: it would look like another."""
+    if len(name) <= width:
+        return name
+    tail_start = len(name) - max(0, width - 1) // 2
+    while tail_start < len(name) and name[tail_start - 1 : tail_start + 1].isdigit():
+        tail_start += 1
+    head_end = max(0, width - 1 - (len(name) - tail_start))
+    while head_end and name[head_end - 1 : head_end + 1].isdigit():
+        head_end -= 1
+    return name[:head_end] + ELLIPSIS + name[tail_start:]
+
+
+def _from_difference(names: list[str], width: int) -> dict[str, str]:
+    """Drop the words with which all names begin and, if the rest is too long, those with which they end."""
+    if len(names) == 1:
+        return {names[0]: _without_middle(names[0], width)}
+    start, end = _shared_chars(names), _shared_chars([name[::-1] for name in names])
+    if max(map(len, names)) - start < width:
+        end = 0
+    before, after = ELLIPSIS * bool(start), ELLIPSIS * bool(end)
+    room = width - len(before + after)
+    return {
+        name: (before + _without_middle(name[start : len(name) - end], room) + after)[:width]
+        for name in names
+    }
+
+
+def _shared_chars(names: list[str]) -> int:
+    """Return the length of the common prefix, up to its last separator."""
+    prefix = _common_prefix(names)
+    return max(map(prefix.rfind, WORD_SEPARATORS)) + 1
+
+
+def _common_prefix(texts: list[str]) -> str:
+    first, last = min(texts), max(texts)
+    return first[: next((index for index, char in enumerate(first) if char != last[index]), None)]

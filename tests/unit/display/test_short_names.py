@@ -1,0 +1,116 @@
+"""Short names of nodes and Redis servers."""
+
+import random
+
+import pytest
+
+from leader.display.formatting import cell
+from leader.display.short_names import ShortNames
+from leader.display.table import format_plain
+
+HOSTS = [f"ip-10-0-{subnet}-23.eu-west-1.compute.internal" for subnet in (1, 2, 3)]
+AWS = ShortNames(HOSTS, [f"{host}:7380/0" for host in HOSTS])
+
+
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [
+        (" ".join(HOSTS), "ip-10-0-1-23 ip-10-0-2-23 ip-10-0-3-23"),
+        (HOSTS[0], "ip-10-0-1-23"),
+        ("web1.eu.example.com web1.us.example.com web2.us.example.com", "web1.eu web1.us web2"),
+        ("web1 web1.example.com", "web1 web1.example"),
+        ("web1.example.com web1.example.com.au", "web1.example.com web1.example.com.au"),
+        ("10.0.1.23 web.1 worker.1 db.prod", "10.0.1.23 web.1 worker.1 db.prod"),
+    ],
+)
+def test_node_loses_as_much_of_its_domain_as_keeps_it_distinct(nodes, expected):
+    """An address and a name such as `web.1` have no domain."""
+    assert list(map(ShortNames(nodes.split()).node, nodes.split())) == expected.split()
+
+
+def test_former_node_is_shortened_without_taking_a_present_nodes_name():
+    """A job's old runs name nodes that have left the registry."""
+    assert AWS.node("ip-10-0-9-9.eu-west-1.compute.internal") == "ip-10-0-9-9"
+    assert AWS.node("ip-10-0-1-23.us-east-1.compute.internal") == "ip-10-0-1-23.us-east-1"
+
+
+@pytest.mark.parametrize(
+    ("servers", "expected"),
+    [
+        (" ".join(f"{host}:7380/0" for host in HOSTS), "ip-10-0-1-23 ip-10-0-2-23 ip-10-0-3-23"),
+        ("10.0.1.11:7380/0 10.0.2.11:7380/0", "10.0.1.11 10.0.2.11"),
+        ("127.0.0.1:7001/0 127.0.0.1:7002/0", "127.0.0.1:7001 127.0.0.1:7002"),
+        ("a:6379/0 b:6379/1", "a/0 b/1"),
+        ("a.example.com:6379/0 b.exmaple.com:6379/0", "a.example b.exmaple"),
+        ("redis.example.com:6379/0", "redis.example.com:6379"),
+        ("first /run/redis.sock", "first /run/redis.sock"),
+        ("a a:6379/0 b:6379/0", "a a:6379/0 b:6379/0"),
+    ],
+)
+def test_server_loses_only_what_all_servers_share(servers, expected):
+    """A domain that differs may be a typo, and a chosen name stays."""
+    assert list(map(ShortNames((), servers.split()).server, servers.split())) == expected.split()
+
+
+def test_sentence_gets_short_names_and_keeps_the_port():
+    """The port tells the server from the node of the same name."""
+    text = f"{HOSTS[0]} is down, and Redis server {HOSTS[0]}:7380/0 refuses {HOSTS[1]}'s login on {HOSTS[2]}."
+    assert AWS.in_text(text) == (
+        "ip-10-0-1-23 is down, and Redis server ip-10-0-1-23:7380 refuses "
+        "ip-10-0-2-23's login on ip-10-0-3-23."
+    )
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "leader quorum --ssh USER@{}",
+        "leader quorum --ssh {}",
+        "leader step-down --to {}",
+        "leader quorum --forget {}",
+        "docker logs {}",
+        "redis://{}:7380/0",
+        "/srv/{}/backup",
+        "old-{}",
+    ],
+)
+def test_name_in_a_command_or_a_longer_word_stays_exact(command):
+    """People copy these, and `ssh` may need the domain."""
+    assert AWS.in_text(command.format(HOSTS[0])) == command.format(HOSTS[0])
+
+
+def test_pipe_gets_exact_names():
+    """Scripts compare them with their own host names."""
+    cells = (
+        AWS.node_cell(HOSTS[0]),
+        AWS.server_cell(f"{HOSTS[0]}:7380/0"),
+        AWS.in_cell(cell(f"on {HOSTS[0]}")),
+    )
+    assert [each.text for each in cells] == ["ip-10-0-1-23", "ip-10-0-1-23", "on ip-10-0-1-23"]
+    assert format_plain(*cells) == f"{HOSTS[0]}\n{HOSTS[0]}:7380/0\non {HOSTS[0]}\n"
+
+
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [
+        ("billing-7d9f8b6c5-x2x4q billing-7d9f8b6c5-m8k2p", "billing…-x2x4q billing…-m8k2p"),
+        ("production-eu-01-worker production-eu-02-worker", "…01-worker …02-worker"),
+        ("production-01-application-server production-02-application-server", "…01… …02…"),
+    ],
+)
+def test_names_beyond_the_width_keep_the_part_that_differs(nodes, expected):
+    """The middle is cut out only if that leaves them distinct."""
+    names = ShortNames(nodes.split())
+    assert [names.node(name, 14) for name in nodes.split()] == expected.split()
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_any_names_stay_distinct_within_the_width(seed):
+    """The names consist of a few repeated words, so that many are alike."""
+    choose = random.Random(seed)
+    words = "production", "eu-", "us-", "01", "02", "-worker", ".example", ".com"
+    nodes = {"".join(choose.choices(words, k=choose.randint(1, 7))) for _ in range(200)}
+    names, width = ShortNames(nodes), choose.randint(8, 20)
+    fitted = {names.node(name, width) for name in nodes}
+    assert len(fitted) == len(nodes)
+    assert max(map(len, fitted)) <= width
