@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from leader.agent.status import AgentStatus
 from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.snapshot import ClusterStatusView
-from leader.base.steps import Steps
+from leader.base.steps import Steps, collect
 from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
@@ -20,6 +20,7 @@ from leader.http_server.http import (
 )
 from leader.http_server.router import FeatureRoutes, RouteCost
 from leader.model.annotations import AnnotationReport
+from leader.problems.model import Problem
 from leader.problems.verdict import Verdict
 
 
@@ -115,7 +116,8 @@ def register_verdict_route(
 
     def encode() -> Steps[HttpResponse]:
         verdict = yield from read_verdict()
-        report = yield from json_in_steps(verdict.report)
+        problems = yield from collect(Problem.to_verdict_json, verdict.report.problems)
+        report = yield from json_in_steps(vars(verdict.report) | {"problems": problems})
         # Encoding problems takes steps, and the leadership must be read after the last one (rule R6).
         status = read_status() if verdict.report.problems else verdict.view
         # Older clients show the reminders too, under the name that they know.

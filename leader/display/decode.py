@@ -64,7 +64,7 @@ FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
     },
     RedisServerView: {"last_round_trips_ms": tuple},
     JobView: {"runs": _tuple_of(RunView)},
-    ProblemReport: {"problems": lambda value: tuple(map(Problem.from_json, value))},
+    ProblemReport: {"problems": lambda value: tuple(map(Problem.from_verdict_json, value))},
     NodeView: {"vitals": _optional(HostResourceUsage)},
 }
 """Converters for the fields whose JSON value cannot be used directly."""
