@@ -23,6 +23,7 @@ from leader.display.local_time import with_local_times
 from leader.display.table import StyledText
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
+from leader.problems.remedies import remedy_of
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
 
 SEVERITY_COLOURS = {
@@ -79,7 +80,7 @@ def verdict_messages(
             command = "" if problem.properties.shows_command else printable(problem.command)
             text = describe_problem(problem, verdict.report.now_ms)
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
-            remedy = printable(problem.remedy)
+            remedy = printable(remedy_of(problem))
             messages.append(VerdictMessage(severity_of(problem), text, command, problem, details, remedy))
         if more := len(problems) - len(listed):
             is_failure = kind == ProblemKind.FAILED

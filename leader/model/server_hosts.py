@@ -8,7 +8,7 @@ from leader.base.immutable import immutable
 
 
 class ServerLauncher(Enum):
-    """What starts the Redis servers. A node knows only its own installation, and assumes it for the others."""
+    """What starts the Redis servers. A node assumes that the other nodes are installed like itself."""
 
     EXTERNAL = auto()
     """They are not leader's, so their units are unknown."""

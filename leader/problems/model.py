@@ -10,15 +10,7 @@ from typing import Any, ClassVar
 
 from leader.base.immutable import immutable
 from leader.model.faults import FaultText
-from leader.problems.kinds import (
-    DOCTOR,
-    STATUS,
-    KindProperties,
-    ProblemKind,
-    ProblemScope,
-    ProblemVariant,
-    properties_of,
-)
+from leader.problems.kinds import KindProperties, ProblemKind, ProblemScope, ProblemVariant, properties_of
 
 REFUSAL_CODES = ("crontab-refused", "crontab-no-command")
 """The doctor's findings for a line that its guard rejects. A problem's `subject` begins with the code."""
@@ -63,6 +55,8 @@ class Problem:
     cause: str = ""
     note: str = ""
     advice: str = ""
+    remedy: str = ""
+    """What to do, if neither `advice` nor the kind says it. Screens call `remedy_of`, which chooses."""
     variant: str = ""
     nodes: tuple[str, ...] = ()
     """The affected nodes, if there can be several."""
@@ -73,7 +67,7 @@ class Problem:
     job_alias: str = ""
     """What to call the job, if a user who is not permitted may have chosen its name. See `job_alias`."""
     is_plain: bool = False
-    """Whether only the public fields are known, so that `fault` is the whole message."""
+    """Whether only the public fields are known, so that `fault` includes the cause and the note."""
 
     def __post_init__(self) -> None:
         if not self.is_plain:
@@ -89,11 +83,6 @@ class Problem:
     def message(self) -> str:
         """The whole sentence."""
         return str(FaultText(self.fault, self.cause, self.note, self.advice))
-
-    @property
-    def remedy(self) -> str:
-        """The one thing to do about it: a command or a short instruction."""
-        return DOCTOR if self.command == STATUS else self.command or self.properties.remedy
 
     @property
     def shown_job(self) -> str:
@@ -131,6 +120,25 @@ class Problem:
     def to_json(self) -> dict[str, Any]:
         """Return the public fields."""
         return {name: getattr(self, name) for name in self.JSON_FIELDS}
+
+    def to_verdict_json(self) -> dict[str, Any]:
+        """Return the public fields, and those that the screens need to tell the remedy from the message."""
+        extra = {"advice": self.advice, "remedy": self.remedy, "variant": self.variant, "nodes": self.nodes}
+        return self.to_json() | {name: value for name, value in extra.items() if value}
+
+    @classmethod
+    def from_verdict_json(cls, document: Mapping[str, Any]) -> "Problem":
+        """Decode the result of `to_verdict_json`; raise KeyError or TypeError if it is invalid."""
+        problem = cls.from_json(document)
+        advice = str(document.get("advice", ""))
+        return replace(
+            problem,
+            fault=problem.fault.removesuffix(str(FaultText(advice=advice))),
+            advice=advice,
+            remedy=str(document.get("remedy", "")),
+            variant=str(document.get("variant", problem.variant)),
+            nodes=tuple(map(str, document.get("nodes", ()))),
+        )
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Problem":
