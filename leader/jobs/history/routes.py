@@ -29,6 +29,7 @@ from leader.http_server.request_body import BadRequestError, JsonRequestBody
 from leader.http_server.router import FeatureRoutes
 from leader.jobs.history.service import JobManagementService
 from leader.model.job_status import MAX_REASON_CHARS, JobStatus
+from leader.model.node_groups import NODE_GROUPS_QUERY, with_node_groups
 
 MAX_MATCHES, MAX_SIMILAR_NAMES, MIN_SIMILARITY = 5, 3, 0.6
 JobAction = Callable[
@@ -95,7 +96,8 @@ class JobListRoutes:
             report = yield from self._service().report(job)
             if job and not report.jobs:
                 return (yield from _no_such_job(self._service(), job))
-            return (yield from json_response_in_steps(report))
+            content = (yield from with_node_groups(report)) if request.query == NODE_GROUPS_QUERY else report
+            return (yield from json_response_in_steps(content))
 
         async def produce() -> HttpResponse:
             await self._service().wait_synced(job)
