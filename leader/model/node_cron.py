@@ -1,6 +1,6 @@
 """One node's cron over time: its published status, and its inventory with the dates of its lines."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from functools import cached_property
 from typing import NamedTuple
@@ -150,8 +150,7 @@ class NodeCronSnapshot:
         if election in self.inventory.elections:
             return True
         # Cron runs unguarded lines here whoever leads, so a hand-over would start their jobs a second time.
-        unguarded = self.inventory.unguarded_lines if self.status.cron_running else ()
-        if any(line.election == election for line in unguarded):
+        if self.status.cron_running and election in self.inventory.unguarded_elections:
             return None
         return False if self.inventory.is_complete and not self.status.is_stale else None
 
@@ -258,3 +257,15 @@ class CronDaemonObservation:
     seen_ms: int
     start_ticks: int = 0
     """Its start time as the kernel counts it. Unlike `started_ms`, it is the same at every check."""
+
+
+def group_by_inventory(nodes: Iterable[NodeCronSnapshot]) -> list[list[NodeCronSnapshot]]:
+    """Group the nodes that share one inventory object, as those with the same crontabs do.
+
+    A rule about lines should visit each group once. With 300 nodes and 2,000 lines, a visit to each node's
+    lines blocks the event loop for seconds.
+    """
+    groups: dict[int, list[NodeCronSnapshot]] = {}
+    for node in nodes:
+        groups.setdefault(id(node.inventory), []).append(node)
+    return list(groups.values())

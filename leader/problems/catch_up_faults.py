@@ -5,13 +5,13 @@ it lacks (rule R12 in DESIGN.md). If node b lacks the backup's line and leads fo
 outage, the missed backup never starts late, even once a node with that line leads again.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from leader.base.durations import MINUTE_MS
 from leader.base.plurals import list_names
 from leader.model.cluster_state import ClusterState
 from leader.model.inventory import GuardedCrontabLine
-from leader.model.node_cron import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot, group_by_inventory
 from leader.model.schedule import EVERY_MINUTE, Schedule
 from leader.problems.kinds import DOCTOR
 from leader.problems.safeguards import SafeguardReason, reason_on
@@ -34,18 +34,23 @@ Fault = tuple[str, str]
 """A message and its remedy."""
 
 
-def catch_up_faults(state: ClusterState, elections: Iterable[str]) -> list[SafeguardReason]:
-    """Return a reason for each fault in these elections, with the nodes that have it."""
-    nodes_by_fault: dict[Fault, set[str]] = {}
+def catch_up_faults(state: ClusterState, elections: Iterable[str]) -> Iterator[SafeguardReason]:
+    """Yield a reason for each fault in these elections, with the nodes that have it."""
+    groups_by_fault: dict[Fault, list[list[str]]] = {}
     for election in elections:
-        for node, fault in _election_faults(state, election):
-            nodes_by_fault.setdefault(fault, set()).add(node)
-    return [reason_on(sorted(nodes), *fault) for fault, nodes in nodes_by_fault.items()]
+        # The faults depend only on the inventory, which nodes with the same crontabs share.
+        groups = group_by_inventory(state.candidates(election))
+        names = {group[0].node: [node.node for node in group] for group in groups}
+        for first, fault in _election_faults(state, election, [group[0] for group in groups]):
+            groups_by_fault.setdefault(fault, []).append(names[first])
+    for fault, affected in groups_by_fault.items():
+        yield reason_on(sorted(set().union(*affected)), *fault)
 
 
-def _election_faults(state: ClusterState, election: str) -> Iterator[tuple[str, Fault]]:
-    """Yield each fault of an election's candidates, after the name of its node."""
-    candidates = state.candidates(election)
+def _election_faults(
+    state: ClusterState, election: str, candidates: Sequence[NodeCronSnapshot]
+) -> Iterator[tuple[str, Fault]]:
+    """Yield each fault of these candidates in an election, after the name of its node."""
     lines = {node.node: [line for line in node.lines(election) if line.catch_up_ms] for node in candidates}
     jobs = {node: {state.line_fingerprint(line): line.job for line in own} for node, own in lines.items()}
     all_jobs = {fingerprint: job for own in jobs.values() for fingerprint, job in own.items()}
