@@ -10,10 +10,18 @@ from dataclasses import asdict, replace
 from leader.base.clock import utc_iso
 from leader.base.sanitize import name_argument, printable
 from leader.display.formatting import DEFAULT_ELECTION, cell, short_duration
-from leader.display.job_list import SKIPPED_STATES, describe_state, labelled_name, name_column, state_cell
+from leader.display.job_list import (
+    NARROW_NODE_CHARS,
+    SKIPPED_STATES,
+    command_column,
+    describe_state,
+    node_cell,
+    state_cell,
+)
 from leader.display.local_time import brief_local_time, local_time
+from leader.display.short_names import ShortNames
 from leader.display.table import EMPTY_VALUE, StyledText, TableColumn, TableData, TableRow
-from leader.jobs.crontab.command_labels import JobLabels
+from leader.model.annotations import AnnotationReport
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobRunNotes, JobRunSummary, JobStatus
 from leader.model.run_log import ListedRun, RunListing, short_run_id
@@ -30,7 +38,7 @@ LOGGED_RUN_COLUMNS = (
     TableColumn("RUN"),
     TableColumn("STARTED", has_narrow_form=True),
     TableColumn("RESULT", piped_title="STATE"),
-    TableColumn("NODE", rank=1, min_width=16),
+    TableColumn("NODE", rank=1, min_width=NARROW_NODE_CHARS),
     TableColumn("TOOK", rank=2, is_duration=True),
     TableColumn("CODE", rank=3),
     TableColumn("ATTEMPTS", rank=6),
@@ -42,18 +50,27 @@ LOGGED_RUN_COLUMNS = (
 
 
 def logged_run_table(
-    listing: RunListing, labels: JobLabels, waiting_for: Mapping[str, str] | None = None
+    listing: RunListing,
+    annotations: AnnotationReport | None = None,
+    node_names: ShortNames | None = None,
+    commands: Mapping[JobKey, str] | None = None,
 ) -> TableData:
-    """Build the table of runs. Labels have spaces, so they are only for a terminal."""
-    names = [labelled_name(cell(run.job), labels.get((run.job, run.election))) for run in listing.runs]
-    table = TableData(*LOGGED_RUN_COLUMNS[:2], name_column(names, min_width=20), *LOGGED_RUN_COLUMNS[2:])
-    for run, name in zip(listing.runs, names, strict=True):
-        run_id, started, *others = run_row(run, listing.now_ms, waiting_for or {})
-        table.add_row(run_id, started, name, *others)
+    """Build the table of runs. A pipe gets exact names, and must get no `commands`: they add a column."""
+    annotations, node_names = annotations or AnnotationReport(), node_names or ShortNames()
+    waiting_for = {run_id: job for each in annotations.waits for run_id, job in each.waiting_for.items()}
+    job_columns = [TableColumn("JOB", min_width=20), *([command_column(rank=4)] if commands else [])]
+    table = TableData(*LOGGED_RUN_COLUMNS[:2], *job_columns, *LOGGED_RUN_COLUMNS[2:])
+    for run in listing.runs:
+        run_id, started, *others = run_row(run, listing.now_ms, waiting_for, node_names)
+        name = cell(annotations.shown_name(run.job))._replace(piped_text=printable(run.job))
+        command = [cell(commands.get((run.job, run.election), ""), "dim")] if commands else []
+        table.add_row(run_id, started, name, *command, *others)
     return table
 
 
-def run_row(run: ListedRun, now_ms: int, waiting_for: Mapping[str, str]) -> TableRow:
+def run_row(
+    run: ListedRun, now_ms: int, waiting_for: Mapping[str, str], node_names: ShortNames | None = None
+) -> TableRow:
     """Return the cells of `LOGGED_RUN_COLUMNS`. A plus sign marks the elapsed time of an active run."""
     late_ms, elapsed = run.started_ms - run.tick_ms, short_duration(max(0, now_ms - run.started_ms))
     is_running = run.state == RunState.RUNNING
@@ -63,7 +80,7 @@ def run_row(run: ListedRun, now_ms: int, waiting_for: Mapping[str, str]) -> Tabl
         StyledText(EMPTY_VALUE, piped_text=run_id.text) if run.state in SKIPPED_STATES else run_id,
         StyledText(local_time(run.started_ms), piped_text=utc_iso(run.started_ms), narrow_text=brief_time),
         state_cell(run, waiting_for),
-        cell("" if run.state == RunState.MISSED else run.node),
+        node_cell(node_names or ShortNames(), "" if run.state == RunState.MISSED else run.node),
         StyledText(f"{elapsed}+", piped_text=elapsed)
         if is_running
         else cell(short_duration(run.duration_ms)),

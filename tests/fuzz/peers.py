@@ -108,7 +108,7 @@ async def _copy(node) -> str:
         await node.service.copier._copy_from("a")
         outcome = "runs: taken"
     listing = await node.service.list_runs(RunQuery(limit=1000))
-    text = format_plain(logged_run_table(listing, {})) + "".join(listing_notes(listing))
+    text = format_plain(logged_run_table(listing)) + "".join(listing_notes(listing))
     assert text.replace("\n", "").isprintable()
     assert all(0 <= gap.since_ms < gap.until_ms for gap in listing.gaps)
     return outcome

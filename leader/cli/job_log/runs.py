@@ -1,6 +1,7 @@
 """`leader job runs`: its arguments, and the listing with its notes."""
 
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
 
@@ -11,11 +12,13 @@ from leader.base.sanitize import looks_generated
 from leader.cli.job_log.period import parse_period
 from leader.cli.output import print_note, show, show_json
 from leader.display.logged_runs import listing_notes, log_start_ms, logged_run_table
+from leader.display.short_names import ShortNames
+from leader.display.table import TableData
 from leader.errors import LeaderError, UsageError
 from leader.guards.options import parse_arguments
-from leader.jobs.crontab.command_labels import JobLabels
 from leader.model.job_status import describe_untracked, is_untracked
 from leader.model.run_log import DEFAULT_LISTED_RUNS, MAX_LISTED_RUNS, RunListing
+from leader.model.runs import JobKey
 
 MAX_LIMIT = 500_000
 """All that a log can contain."""
@@ -77,8 +80,7 @@ def show_runs(
     if not listing.runs:
         print_note(_untracked_job_note(agent, job) or "; ".join(["no logged run matches", *notes]))
         return
-    labels = _fetch_labels(agent, listing) if sys.stdout.isatty() and not job else {}
-    show(logged_run_table(listing, labels, _fetch_waits(agent, job, listing) if sys.stdout.isatty() else {}))
+    show(_terminal_table(agent, job, listing) if sys.stdout.isatty() else logged_run_table(listing))
     sys.stdout.flush()
     for note in notes:
         print_note(note)
@@ -99,19 +101,16 @@ def _may_predate_log(
     return bool(fetch_runs(agent, job, until_ms=start_ms, limit=1).runs)
 
 
-def _fetch_waits(agent: AgentClientBase, job: str, listing: RunListing) -> dict[str, str]:
-    """Return what each waiting run waits for, by its ID."""
-    waits = fetch_annotations(agent, job).waits if any(run.state == "running" for run in listing.runs) else ()
-    return {run_id: awaited for each in waits for run_id, awaited in each.waiting_for.items()}
-
-
-def _fetch_labels(agent: AgentClientBase, listing: RunListing) -> JobLabels:
-    if any(looks_generated(run.job) for run in listing.runs):
-        from leader.jobs.crontab.job_lines import read_labels  # noqa: PLC0415 - slow to import
+def _terminal_table(agent: AgentClientBase, job: str, listing: RunListing) -> TableData:
+    """Build the table with short names, waits and, in a list of all jobs, the commands."""
+    commands: Mapping[JobKey, str] = {}
+    if not job and any(looks_generated(run.job) for run in listing.runs):
+        from leader.jobs.crontab.job_lines import read_short_commands  # noqa: PLC0415 - slow to import
 
         with suppress(LeaderError):
-            return read_labels(fetch_job_status(agent))
-    return {}
+            commands = read_short_commands(fetch_job_status(agent))
+    node_names = ShortNames([listing.node, *(run.node for run in listing.runs)])
+    return logged_run_table(listing, fetch_annotations(agent, job), node_names, commands)
 
 
 def _fetch_pages(agent: AgentClientBase, job: str, filters: dict[str, object], limit: int) -> RunListing:

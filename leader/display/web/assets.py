@@ -16,7 +16,9 @@ h1 { background: #59636e; color: #fff }
 .green h1 { background: #1a7f37 }
 .yellow h1 { background: #ffc83d; color: #000 }
 .red h1 { background: #c62828 }
-header p.bold { font-size: 1.1rem }
+.problem { margin: .5rem 0; padding: .15rem .75rem; border-left: 4px solid; border-radius: 0 .3rem .3rem 0 }
+.problem { background: color-mix(in srgb, currentColor 7%, transparent) }
+.more { margin-left: 1rem }
 .tiles { display: grid; gap: .4rem 2rem; margin: 0 0 .6rem; padding: .6rem 0 }
 .tiles { border-bottom: 1px solid #8884 }
 .tiles dd { margin: 0 }
@@ -26,12 +28,16 @@ header p.bold { font-size: 1.1rem }
 .badge { background: color-mix(in srgb, currentColor 11%, transparent) }
 .dot { display: inline-block; width: .7rem; height: .7rem; margin-right: .5rem; border-radius: .35rem }
 .dot { background: #8888 }
+.dot.unfilled { background: none; box-shadow: inset 0 0 0 2px #8888 }
+.dot.blue { background: #3b82f6 }
 .dot.green { background: #2da44e }
 .dot.yellow { background: #e9a800 }
 .dot.red { background: #e5484d }
 header .dim { font-size: 13px }
-.remedy { margin-left: 1rem }
-.remedy code { padding: 0 .4rem; background: #8883; border-radius: 4px; font-size: 1rem; font-weight: bold }
+.remedy { display: flex; gap: .5rem; align-items: baseline }
+.remedy b { flex: none }
+.remedy code { padding: .1rem .4rem; background: #8882; border-radius: 4px; font-size: .9rem }
+.footer { margin-top: 1rem; font-size: 13px }
 h2 { font-size: 1.1rem; margin: 1.5rem 0 .5rem }
 p { margin: .25rem 0; white-space: pre-wrap }
 a { color: light-dark(#0b57d0, #8ab4f8) }
@@ -57,6 +63,7 @@ small { display: block }
 .red { color: light-dark(#b00020, #ff8a80) }
 .yellow { color: light-dark(#7a5200, #ffd54f) }
 .green { color: light-dark(#1b6e20, #81c784) }
+.blue { color: light-dark(#1a56c4, #8ab4f8) }
 svg { display: block; width: 100%; max-width: 45rem; fill: currentColor; font-size: 12px }
 svg text { text-anchor: middle }
 svg .start { text-anchor: start }
@@ -84,7 +91,8 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .charts section { flex: 1 }
   th, .jobs td:not(:first-child, [data-title=Schedule], [data-title=Line]),
   .notes td:not(:last-child) { overflow-wrap: normal }
-  .jobs :is(th, [data-title^=Recent], [data-title=Result], [data-title^=Next]) { white-space: nowrap }
+  .jobs :is(th, [data-title^=Recent], [data-title=Result]),
+  .jobs :is([data-title^=Last], [data-title^=Next]) { white-space: nowrap }
   .jobs td:first-child { min-width: 12rem }
   .jobs td[data-title=Schedule] { max-width: 15rem }
   .jobs td:first-child, .jobs small { max-width: 17rem }
@@ -92,7 +100,7 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
 }
 @media not (min-width: 60rem) {
   body { padding: .5rem }
-  h1, header p.bold, .tiles b { font-size: 1rem }
+  h1, .tiles b { font-size: 1rem }
   .tiles > div { display: grid; grid-template-columns: 6.5rem 1fr; align-items: baseline }
   .tiles dd { grid-column: 2 }
   .tiles > :first-child dd:only-of-type b { font-size: 1.6rem }
@@ -104,12 +112,14 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   td:first-child { width: 100%; font-weight: bold }
   td:first-child::before, .jobs td::before, .runs td:nth-child(-n+3)::before { content: none }
   .runs td:first-child { width: auto }
-  .jobs tr { display: grid; grid: "job job result" "marks last next" / auto 1fr auto; gap: 0 .5rem }
+  .jobs tr { display: grid; gap: 0 .5rem }
+  .jobs tr { grid: "job job job result" "marks last node next" / auto auto 1fr auto }
   .jobs td { overflow: hidden; text-overflow: ellipsis; white-space: nowrap; font-size: 13px }
   .jobs td:first-child { grid-area: job; font-size: inherit }
   .jobs td[data-title^=Recent] { grid-area: marks; font-size: 11px; line-height: 20px }
   .jobs td[data-title=Result] { grid-area: result; font-size: inherit; text-align: right }
   .jobs td[data-title^=Last] { grid-area: last }
+  .jobs td[data-title=Node] { grid-area: node }
   .jobs td[data-title^=Next] { grid-area: next; text-align: right }
   .jobs td:is([data-title=Took], [data-title=Schedule]) { display: none }
   .jobs small { white-space: normal }

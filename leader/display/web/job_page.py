@@ -8,7 +8,7 @@ from leader.display.job_trend import displayed_days
 from leader.display.jobs import crontab_line_details, job_state_lines
 from leader.display.logged_runs import job_listing_note, logged_run_table, runs_of_job
 from leader.display.web.chart import duration_chart
-from leader.display.web.markup import Html, element, styled, table_section, unbroken_words
+from leader.display.web.markup import Html, element, remedy, styled, table_section, unbroken_words
 from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.trend_chart import trend_chart
 from leader.model.run_log import RunListing
@@ -20,21 +20,24 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     if not data.jobs.jobs:
         yield element("p", f"This node knows no job “{printable(query.job)}”.")
     problems = data.problems.problems
-    for job in summarize_jobs(data.jobs, problems, data.scanned_leaders, data.annotations, is_one_name=True):
+    inputs = data.jobs, problems, data.scanned_leaders, data.annotations, data.names
+    for job in summarize_jobs(*inputs, is_one_name=True):
         status = job.status
         yield element("h2", printable(f"Job {job.title}"))
-        state_lines = job_state_lines(job)
-        yield from (element("p", unbroken_words(line.text), class_=line.style) for line in state_lines)
+        lines = [element("p", unbroken_words(line.text), class_=line.style) for line in job_state_lines(job)]
+        if job.problem:  # its message is the first line
+            lines.insert(1, remedy(printable(job.problem.remedy)))
+        yield from lines
         for line in status.lines:
-            yield from (styled("p", detail) for detail in crontab_line_details(line))
+            yield from (styled("p", detail) for detail in crontab_line_details(job, line))
         if status.has_output:
-            command = f"leader job logs {name_argument(printable(status.job))}"
+            command = f"leader job logs {name_argument(printable(job.displayed_name))}"
             yield element("p", "output of the last failure: ", element("code", command))
         days = displayed_days(data.trends, status.election)
         charts = duration_chart(job, data.run_notes.attempts), trend_chart(days, job.now_ms)
         yield element("div", *(element("section", chart) for chart in charts if chart), class_="charts")
         runs = runs_of_job(status, data.run_notes, data.runs.runs if data.runs else ())
         listing = RunListing(data.view.node, job.now_ms, tuple(runs))
-        yield table_section("Runs", logged_run_table(listing, {}, job.waiting_for), "runs")
+        yield table_section("Runs", logged_run_table(listing, data.annotations, data.names), "runs")
         if not job.is_untracked:
-            yield element("p", job_listing_note(status.job, data.runs), class_="dim")
+            yield element("p", job_listing_note(job.displayed_name, data.runs), class_="dim")

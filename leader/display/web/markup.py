@@ -47,6 +47,11 @@ def badge(text: StyledText) -> Html:
     return element("span", text.text, class_=f"badge {text.style}".rstrip())
 
 
+def remedy(text: str) -> Html:
+    """Return the paragraph that says what to do about a problem; nothing if that is unknown."""
+    return element("p", element("b", "Do"), " ", element("code", text), class_="remedy") if text else Html()
+
+
 def unbroken_words(text: str) -> Html:
     """Return text whose dates and names do not wrap at a hyphen, unless they are wider than the line."""
     words = [

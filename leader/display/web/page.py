@@ -8,29 +8,29 @@ from leader.base.plurals import MAX_LISTED_NAMES
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.jobs import cluster_warnings
 from leader.display.local_time import local_time
-from leader.display.verdict import SEVERITY_COLOURS, verdict_messages
+from leader.display.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
 from leader.display.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.display.web.cluster_tiles import cluster_tiles
 from leader.display.web.job_page import job_page
-from leader.display.web.markup import Html, element, join, start_tag, styled, unbroken_words
+from leader.display.web.markup import Html, element, join, remedy, start_tag, styled, unbroken_words
 from leader.display.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 from leader.display.web.overview import overview, search_form
 from leader.problems.model import Problem
+from leader.problems.verdict import Verdict
 
 
 def write_page(data: WebPageData, query: WebPageQuery) -> str:
     """Render the complete HTML page."""
     verdict = data.verdict
     title = f"{verdict.severity.name} - leader: {data.view.cluster}" + (
-        f", job {query.job}" if query.job else ""
+        f", job {data.annotations.shown_name(query.job)}" if query.job else ""
     )
-    warnings = cluster_warnings(data.jobs, verdict.problems if query.job else ())
+    warnings = cluster_warnings(data.jobs, (), data.names)
     header = element(
         "header",
         styled("h1", cell(verdict.headline)),
         cluster_tiles(data.view, data.history),
-        # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
-        *(() if query.job else _verdict_paragraphs(data, query)),
+        *(_problem(message, data, query) for message in _messages(data, query)),
         *(styled("p", warning) for warning in warnings),
         styled("p", cell(verdict.reminders, NOTE_STYLE)) if verdict.reminders else "",
         _refresh_line(data, query),
@@ -52,20 +52,27 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
     )
 
 
-def _verdict_paragraphs(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
-    """Describe the problems. Only the worst problem is bold and has its command."""
-    messages = verdict_messages(data.verdict)
-    for message in messages:
-        if message.problem is None:
-            yield element("p", message.text, class_="remedy dim")
-            continue
-        is_worst = message is messages[0]
-        style = message.style if is_worst else SEVERITY_COLOURS[message.severity]
-        text = _with_links(message.problem, message.terminal_text(data.view), data, query)
-        yield element("p", text, class_=style)
-        yield from (element("p", detail, class_="remedy") for detail in message.details)
-        if is_worst and message.command:
-            yield element("p", "run ", element("code", message.command), class_="remedy")
+def _messages(data: WebPageData, query: WebPageQuery) -> list[VerdictMessage]:
+    """Return the problems for the top box. A job's page has only those that can explain any job's state."""
+    if not query.job:
+        return verdict_messages(data.verdict)
+    of_cluster = tuple(problem for problem in data.problems.problems if not problem.job)
+    messages = verdict_messages(Verdict(data.view, replace(data.problems, problems=of_cluster)))
+    return [each for each in messages if each.problem and each.problem.properties.is_in_job_list]
+
+
+def _problem(message: VerdictMessage, data: WebPageData, query: WebPageQuery) -> Html:
+    """Describe a problem and its remedy, in a box of its severity's colour."""
+    if message.problem is None:
+        return element("p", message.text, class_="more dim")
+    text = data.names.in_text(message.terminal_text(data.view))
+    return element(
+        "section",
+        element("p", _with_links(message.problem, text, data, query), class_=message.style),
+        *(element("p", data.names.in_text(detail)) for detail in message.details),
+        remedy(message.remedy),
+        class_=f"problem {SEVERITY_COLOURS[message.severity]}",
+    )
 
 
 def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQuery) -> str:
@@ -77,11 +84,11 @@ def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQu
         if f"{line.file}:{line.number}" == problem.location
     )
     names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
-    links = {
-        name: element("a", cell(name).text, href=query.job_url(name)) for name in names[:MAX_LISTED_NAMES]
-    }
-    any_name = "|".join(map(re.escape, links))
-    words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w-])", text)]
+    # The link has the exact name, so that a bookmark outlasts changes to other lines.
+    urls = {data.annotations.shown_name(name): query.job_url(name) for name in names[:MAX_LISTED_NAMES]}
+    links = {name: element("a", cell(name).text, href=url) for name, url in urls.items()}
+    any_name = "|".join(map(re.escape, sorted(links, key=len, reverse=True)))
+    words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w@-])", text)]
     return join([*words, *(part for link in links.values() for part in (" → ", link))])
 
 
@@ -96,7 +103,7 @@ def _head(title: str, query: WebPageQuery) -> Iterator[Html]:
 
 def _refresh_line(data: WebPageData, query: WebPageQuery) -> Html:
     """Return the time of the data, with a link that turns refreshing off or on."""
-    origin = cell(f"as of {local_time(data.problems.now_ms)} on {data.view.node}").text
+    origin = cell(f"as of {local_time(data.problems.now_ms)} on {data.names.node(data.view.node)}").text
     label, every = ("stop refreshing", 0) if query.every else ("refresh automatically", DEFAULT_REFRESH_S)
     return element(
         "p",

@@ -30,7 +30,7 @@ def jobs_not_due_yet(
         for line in node.inventory.lines if node.inventory else ():
             if only in ("", line.job) and line.job_key not in recorded:
                 # Nothing is known about a line that records no runs, or has no fixed times like `@reboot`.
-                is_known = line.claims_runs and line.is_predictable
+                is_known = line.claims_runs and bool(line.schedule.minutes)
                 is_new = is_known and not was_due(line.schedule, line.zone, node.line_installed_ms(line))
                 is_waiting[line.job_key] = is_waiting.get(line.job_key, True) and is_new
             yield

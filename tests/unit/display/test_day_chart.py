@@ -61,7 +61,7 @@ def test_trimmed_uncovered_and_unrecorded_time_is_unknown() -> None:
     )
     assert spans(found["invoices"]) == [("unknown", 6, 4)]
     assert spans(found["archive"]) == [("unknown", 6, 4), ("unknown", 24, 20)]
-    assert ("unknown", 24, 0) in spans(found["python3"])
+    assert ("unknown", 24, 0) in spans(found["python3-5ge4jrtqge"])
 
 
 @pytest.mark.parametrize("day", [None, replace(EMPTY, now_ms=ago(-5)), replace(EMPTY, now_ms=ago(50))])

@@ -3,28 +3,27 @@
 import re
 from dataclasses import replace
 
-import pytest
-
 from leader.base.snapshot import LeadershipHistoryView
-from leader.display.job_list import short_names, summarize_jobs, with_labels
+from leader.display.job_list import summarize_jobs
 from leader.display.jobs import job_notes, job_state_lines, job_table
 from leader.display.logged_runs import describe_run
 from leader.display.status_screen import piped_status, terminal_status
 from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.page import write_page
-from leader.jobs.crontab.command_labels import JobLabel
+from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobRunSummary
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
-from tests.unit.display.job_examples import JOBS, SCHEDULED, UNNAMED, WALL_MS
+from tests.unit.display.job_examples import JOBS, WALL_MS
 from tests.unit.display.rendering import render
 from tests.unit.display.test_panels import LEADING, PLAIN_JOB, THREE
 
 REPORT = replace(JOBS, jobs=(PLAIN_JOB,))
+NAMES = AnnotationReport(short_names={PLAIN_JOB.job: "python3@jobs:2"})
 LOST = Problem(
     "lost-runs",
-    f"{PLAIN_JOB.job} missed a run",
+    "python3@jobs:2 missed a run",
     election="default",
     job=PLAIN_JOB.job,
     at_ms=WALL_MS,
@@ -41,55 +40,22 @@ def page(problems=(), **more) -> str:
 
 def test_columns_that_are_empty_in_every_row_are_dropped() -> None:
     """A line that only asks has no run, so there is no age or node."""
-    titles = render(job_table(summarize_jobs(REPORT), {}), width=120).splitlines()[0]
+    titles = render(job_table(summarize_jobs(REPORT)), width=120).splitlines()[0]
     assert titles.split() == ["JOB", "RESULT", "NEXT", "SCHEDULE", "LINE"]
     header = page().partition('<table class="jobs">')[2].partition("</thead>")[0]
     assert re.findall(">([^<]+)</th>", header) == ["Job", "Result", "Next run", "Schedule", "Line"]
 
 
-@pytest.mark.parametrize(
-    ("other", "is_short"),
-    [
-        (replace(PLAIN_JOB, job="php-aaaaaaaaaa"), True),
-        (replace(SCHEDULED, job="python3-aaaaaaaaaa"), True),
-        (replace(PLAIN_JOB, job="python3-aaaaaaaaaa"), False),
-        (replace(PLAIN_JOB, job="python3-aaaaaaaaaa", election="other"), False),
-        (replace(SCHEDULED, job="python3"), False),
-    ],
-    ids=["another program", "a recorded job", "the same program", "another election", "a chosen name"],
-)
-def test_hash_is_dropped_unless_two_jobs_would_look_alike(other, is_short) -> None:
-    """A recorded job always keeps its hash."""
-    assert (short_names([PLAIN_JOB, other]).get(PLAIN_JOB.job) == "python3") is is_short
-
-
-def test_command_that_equals_another_jobs_name_does_not_replace_the_generated_name() -> None:
-    """`top` would list two jobs as `python3`."""
-    jobs = summarize_jobs(replace(JOBS, jobs=(PLAIN_JOB, replace(SCHEDULED, job="python3"))))
-    _, plain = with_labels(jobs, {(PLAIN_JOB.job, "default"): JobLabel("python3", "python3")})
-    assert (plain.name().text, plain.label.text) == (PLAIN_JOB.job, "")
-
-
-async def test_warning_has_the_exact_name_that_job_clear_needs() -> None:
-    """Only the table drops the hash."""
-    verdict, jobs = Verdict(THREE, ProblemReport("a", WALL_MS, (LOST,))), summarize_jobs(REPORT, [LOST])
-    agent = FakeAgent(THREE)
-    agent.job_report, agent.problems = REPORT, (LOST,)
-    async with top(agent) as pilot:
-        await shows(pilot, f"job {LOST.message}")
-        texts = [screen(pilot), render(*terminal_status(verdict, jobs, None), *job_notes(jobs), width=200)]
-    for text in (*texts, re.sub("<[^>]*>", "", page((LOST,)))):
-        assert LOST.message in text
-    assert f'job <a href="?job={PLAIN_JOB.job}">{PLAIN_JOB.job}</a> missed' in page((LOST,))
-    assert PLAIN_JOB.job in render(*piped_status(verdict, jobs, None), width=None)
-
-
-@pytest.mark.parametrize("width", [80, 160])
-def test_job_with_an_unreadable_command_has_its_location_once(width) -> None:
-    """Nothing else tells such jobs apart, so a narrow terminal keeps it too."""
-    labels = {(job.job, job.election): JobLabel() for job in UNNAMED.jobs}
-    text = render(job_table(with_labels(summarize_jobs(UNNAMED), labels), {}), width=width)
-    assert text.count("cron.d/jobs:10") == 1
+def test_screens_have_the_short_name_while_links_and_pipes_keep_the_exact_one() -> None:
+    """Only a job's details name both."""
+    jobs = summarize_jobs(REPORT, [LOST], annotations=NAMES)
+    verdict = Verdict(THREE, ProblemReport("a", WALL_MS, (LOST,)))
+    html = page((LOST,), annotations=NAMES)
+    for text in render(*terminal_status(verdict, jobs, None), width=200), re.sub("<[^>]*>", " ", html):
+        assert (text.count("python3@jobs:2") > 1, PLAIN_JOB.job in text) == (True, False)
+    assert f'job <a href="?job={PLAIN_JOB.job}">python3@jobs:2</a> missed' in html
+    assert f"\n{PLAIN_JOB.job} " in render(*piped_status(verdict, jobs, None), width=None)
+    assert f"exact name, for scripts: {PLAIN_JOB.job}" in render(*job_state_lines(jobs[0]), width=200)
 
 
 async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() -> None:
@@ -102,9 +68,9 @@ async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() ->
     jobs = summarize_jobs(agent.job_report)
     async with top(agent, (100, 24)) as pilot:
         await shows(pilot, "python3", "q quit  enter open  x disable")
-        texts = [screen(pilot), render(job_table(jobs, {}), width=100)]
+        texts = [screen(pilot), render(job_table(jobs), width=100)]
     for text in texts:
-        assert re.search(r"python3 +• +ended +52s .*web-1", text), text
+        assert re.search(r"python3\S* +• +ended +52s .*web-1", text), text
     assert "succe" not in render(*job_state_lines(jobs[0]), width=100)
     assert describe_run("dump", run).startswith("dump ended on web-1 after 900ms")
 

@@ -1,6 +1,7 @@
 """The job tables and details, and the commands read from local crontabs."""
 
 import os
+import re
 from dataclasses import replace
 
 import pytest
@@ -16,7 +17,6 @@ from leader.display.jobs import (
 )
 from leader.display.terminal import MAX_LAYOUT_ROWS
 from leader.display.verdict import verdict_sentences
-from leader.jobs.crontab.command_labels import JobLabel
 from leader.jobs.crontab.job_lines import read_commands
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord, JobRunNotes, JobStatus, LateRunForecast
@@ -45,22 +45,21 @@ def test_piped_tables_append_to_the_released_columns() -> None:
 
 
 def test_80_columns_show_one_line_per_job_with_node_and_schedule() -> None:
-    """Names stay whole, because the job commands need them."""
-    table = job_table(SUMMARIES, {LINE: "leader once archive -- /usr/local/bin/archive --all"})
+    """Jobs with chosen names do without their commands."""
+    table = job_table([job._replace(command="archive --all " * 5) for job in SUMMARIES[:-1]] + SUMMARIES[-1:])
     assert len(render(table, width=80).splitlines()) == 1 + len(SUMMARIES)
     text = render(table, *job_notes(SUMMARIES), width=80)
     for expected in ("send-mails", "python3", "exit 75", "never run", "in 1h", "0 2 * * *", "web-1"):
         assert expected in text
     assert "invoices is disabled by root on web-1 for another 1h: audit" in text
-    assert "is-leader line that only asks who leads" in text
+    assert "python3-5ge4jrtqge only asks who leads" in text
     assert max(map(len, text.splitlines())) <= 80
 
 
 def test_wide_terminal_also_shows_crontab_line_and_command() -> None:
     """A long command is truncated."""
-    row = render(job_table(SUMMARIES, {LINE: "/bin/archive " + "x" * 99}), width=120).splitlines()[1]
-    assert "cron.d/jobs:2  archive xxx" in row
-    assert row.endswith("…")
+    row = render(job_table([SUMMARIES[0]._replace(command="archive " + "x" * 99)]), width=140).splitlines()[1]
+    assert re.fullmatch(r"send-mails  archive x+…  .*  cron.d/jobs:2", row)
 
 
 def test_jobs_are_sorted_by_urgency() -> None:
@@ -88,7 +87,7 @@ def test_active_run_after_interruption_shows_elapsed_time_and_a_note() -> None:
     active, failure = replace(RUNNING, started_ms=WALL_MS - 12_000), replace(FAILED, state="interrupted")
     status = JobStatus("sync", failure=failure, running=(active,), runs=(active,), recent=("running",))
     job = JobStatusPresenter(status, Problem("interrupted", "sync was interrupted on web-1"), WALL_MS)
-    _, row, note = render(job_table([job], {}), *job_notes([job]), width=80).splitlines()
+    _, row, note = render(job_table([job]), *job_notes([job]), width=80).splitlines()
     assert row.split() == ["sync", "▸", "running", "12s", "web-1", "12s+"]
     assert note == "sync was interrupted on web-1"
     for table in piped_job_table([job]), run_table(job):
@@ -155,7 +154,7 @@ def test_next_run_is_replaced_if_the_leader_lacks_the_line(leader: str, *, is_wa
     details = render(*job_details(job, {}), width=80)
     assert ("no next run: the leader, web-1, lacks this line" in details) == is_warned
     assert ("next run in 1h" in details) != is_warned
-    assert ("not on leader" if is_warned else "in 1h") in render(job_table([job], {}), width=80)
+    assert ("not on leader" if is_warned else "in 1h") in render(job_table([job]), width=80)
     assert ("not-on-leader" if is_warned else "1h") in render(piped_job_table([job]), width=None).split()
 
 
@@ -311,14 +310,14 @@ def test_jobs_that_were_disabled_together_share_one_note() -> None:
     assert note.text == f"a, b, c and 2 more are disabled by root (--all) on web-1 {period}: migration"
 
 
-@pytest.mark.parametrize("width", [80, 90, 100, 140])
+@pytest.mark.parametrize("width", [100, 120, 140])
 def test_one_long_command_is_cut_before_columns_are_dropped(width: int) -> None:
-    """On a wider terminal, the command matters more than the line's location."""
-    label = JobLabel("manage.py export_orders" + " --option" * 20)
-    jobs = [job._replace(label=label) if job.is_untracked else job for job in SUMMARIES]
-    header, *rows = render(job_table(jobs, {}), width=width).splitlines()
-    assert {"TOOK", "SCHEDULE", "NODE"} <= set(header.split())
-    assert rows[-1].startswith("python3  manage.py " + ("export" if width >= 90 else ""))
+    """The start of the command matters more than the line's location."""
+    command = "manage.py export_orders" + " --option" * 20
+    jobs = [job._replace(command=command) if job.is_untracked else job for job in SUMMARIES]
+    header, *rows = render(job_table(jobs), width=width).splitlines()
+    assert {"RECENT", "SCHEDULE", "NODE"} <= set(header.split())
+    assert rows[-1].startswith("python3-5ge4jrtqge  manage.py export_orders")
     assert max(map(len, rows)) <= width
 
 

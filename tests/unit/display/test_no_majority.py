@@ -6,7 +6,7 @@ import pytest
 
 from leader.cli.doctor import format_report
 from leader.display.job_list import summarize_jobs
-from leader.display.jobs import cluster_warnings, job_state_lines, piped_job_table
+from leader.display.jobs import CUT_OFF_NOTE, cluster_warnings, job_notes, job_state_lines, piped_job_table
 from leader.display.status import quorum_line
 from leader.display.verdict import verdict_messages
 from leader.doctor import DoctorFinding, FindingSeverity
@@ -42,20 +42,21 @@ def test_lost_majority_is_one_problem_with_its_remedy():
 
 
 @pytest.mark.parametrize(
-    ("kind", "election", "expected"),
+    ("kind", "election", "is_in_doubt"),
     [
-        ("no-majority", "", "unknown"),
-        ("no-leader", "default", "unknown"),
-        ("no-leader", "reports", "in 1h"),
-        ("server-down", "", "in 1h"),
+        ("no-majority", "", True),
+        ("no-leader", "default", True),
+        ("no-leader", "reports", False),
+        ("server-down", "", False),
     ],
 )
-def test_next_run_has_no_countdown_during_an_outage(kind, election, expected):
-    """The piped table keeps it."""
+def test_next_time_stays_during_an_outage_without_promising_a_start(kind, election, is_in_doubt):
+    """Only a node without a majority may lack newer results. The piped table does not change."""
     report = replace(JOBS, jobs=(SCHEDULED,))
     (job,) = summarize_jobs(report, [Problem(kind, "a fault", election=election)])
-    assert job.next_run().text == expected
-    assert ("next run" in render(*job_state_lines(job), width=80)) == (expected != "unknown")
+    assert job.next_run()[:2] == ("in 1h", "dim" if is_in_doubt else "")
+    assert ("if a node leads by then" in render(*job_state_lines(job), width=200)) == is_in_doubt
+    assert [note.text for note in job_notes([job])] == [CUT_OFF_NOTE] * (kind == "no-majority")
     assert render(piped_job_table([job]), width=None) == render(
         piped_job_table(summarize_jobs(report)), width=None
     )

@@ -23,7 +23,7 @@ from tests.unit.display.job_examples import JOBS, PROBLEMS, SCHEDULED, WALL_MS
         ("are muted", "dim"),
         ("is draining", "dim"),
         ("is disabled", "dim"),
-        ("is-leader line", "dim"),
+        ("only asks", "dim"),
     ],
 )
 def test_status_shows_current_faults_in_bold_and_dims_notes(words: str, style: str) -> None:

@@ -46,7 +46,7 @@ def test_active_run_is_shown_although_a_later_one_was_missed(fields, result: str
     """It has its own age and node, and is not green. Scripts still get the last run."""
     status = replace(RUNNING_JOB, failure=MISSED, recent=("missed", "running"))
     job = JobStatusPresenter(status, problem_of("archive"), WALL_MS)._replace(**fields)
-    assert f"▸○ {result} 9m web-1 9m+" in " ".join(render(job_table([job], {}), width=80).split())
+    assert f"▸○ {result} 9m web-1 9m+" in " ".join(render(job_table([job]), width=80).split())
     assert "green" not in job.result().style
     assert piped_job_table([job]).rows[0][1].text == "missed"
 
@@ -109,7 +109,7 @@ def test_narrow_run_table_keeps_names_and_nodes_and_hides_ids_of_skips() -> None
         )
         for run in runs
     )
-    table = logged_run_table(RunListing("web-1", WALL_MS, tuple(listed)), {})
+    table = logged_run_table(RunListing("web-1", WALL_MS, tuple(listed)))
     assert [" ".join(line.split()) for line in render(table, width=80).splitlines()[1:]] == [
         f"- 07:51:09 UTC {name} skipped web-1 - -",
         f"12345678 Nov 24 07:52 {name} failed web-1 900ms 75",

@@ -9,6 +9,8 @@ import pytest
 
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
 from leader.display.health import evaluate_health
+from leader.display.jobs import CUT_OFF_NOTE
+from leader.display.verdict import verdict_messages
 from leader.display.web.assets import POLICY
 from leader.display.web.chart import MAX_BAR_PX, MAX_BARS, MIN_BAR_PX
 from leader.display.web.model import WebPageData, WebPageQuery
@@ -26,7 +28,7 @@ from tests.unit.display.examples import DEFAULT, HEALTHY, PAST, instance, node
 from tests.unit.display.job_examples import FAILED, JOBS, LINE, PROBLEMS, SCHEDULED, WALL_MS
 from tests.unit.display.test_top_jobs import LOGGED
 
-HOSTILE = """"></td></table></title><script src="//x.example">&lt;'"""
+HOSTILE = """"></td></table></title><script src="//example">&lt;'"""
 AT = "2026-11-25T08:00:00Z"
 DATA = WebPageData(HEALTHY, LeadershipHistoryView(PAST, ()), JOBS, PROBLEMS)
 DONE = replace(FAILED, state="done", code=0)
@@ -146,23 +148,24 @@ def test_overview_has_tables_of_jobs_elections_servers_nodes_and_history() -> No
     assert page.texts("h2") == [
         "Jobs",
         "Last 24 hours",
-        "Cluster",
-        "Elections",
-        "Redis servers",
         "Nodes",
+        "Redis servers",
+        "Elections",
         "Leaderships",
     ]
     assert [len(table.find("tr")) for table in page.find("table")] == [5, 4, 6, 4, 5]
+    assert "Term" not in page.texts("th")
     failing, disabled, *_ = page.rows()
     assert failing == {
         "Job": "send-mails",
         "Recent runs": "✔○✘",
         "Result": "exit 75",
-        "Last run": "1m1s ago on web-1",
+        "Last run": "1m1s ago",
+        "Node": "web-1",
         "Took": "900ms",
         "Next run": "in 1h",
         "Schedule": "0 2 * * *",
-        "Line": "/etc/cron.d/jobs:2",
+        "Line": "cron.d/jobs:2",
     }
     assert disabled["Next run"] == "disabled"
     assert page.texts("small") == ["disabled by root on web-1 for another 1h: audit"]
@@ -295,7 +298,7 @@ def test_job_page_shows_cluster_problems_but_not_those_of_other_jobs() -> None:
     for expected in ("nobody leads", "it has never run", "/etc/cron.d/jobs:2 on web-2"):
         assert expected in page.text
     assert "send-mails" not in page.text
-    assert "next run in" not in page.text
+    assert "if a node leads by then" in page.text
 
 
 def test_problems_link_to_their_jobs() -> None:
@@ -328,21 +331,23 @@ def styles(parent: Element, tag: str) -> dict[str, str | None]:
     return {each.text: each.attributes.get("class") for each in parent.find(tag)}
 
 
-def test_worst_problem_is_bold_with_its_command_and_notes_are_dim() -> None:
-    """A slow run is not red, which would outshine the failure."""
-    failed = replace(PROBLEMS.problems[0], command="leader job logs send-mails")
-    slow = Problem("slow", "archive is slow", election="default", job="archive", command="leader jobs")
+def test_each_problem_has_its_remedy_and_notes_are_dim() -> None:
+    """A slow run is not red, which would outshine the failure. A job's page has its own remedy."""
+    failed = replace(PROBLEMS.problems[0], remedy="leader job logs send-mails")
+    slow = Problem("slow", "archive is slow", election="default", job="archive", remedy="wait for it")
     problems = replace(PROBLEMS, problems=(failed, slow))
     page = parse_page(replace(DATA, problems=problems, reminders="report left all crontabs"))
     header = page.find("header")[0]
-    assert list(styles(header, "p").values()) == ["bold yellow", "remedy", "yellow", "dim", "dim"]
-    assert header.texts("code") == [failed.command]
+    assert [box.texts("code") for box in header.find("section")] == [[failed.remedy], [slow.remedy]]
+    assert styles(header, "p")["report left all crontabs"] == "dim"
+    one_job = replace(DATA, jobs=replace(JOBS, jobs=(SCHEDULED,)), problems=problems)
+    assert parse_page(one_job, job="archive").texts("code") == [slow.remedy]
     assert list(styles(page, "small").values()) == ["yellow", "dim"]
     assert styles(page, "span")["1 disabled"] == "badge dim"
 
 
 def test_lost_majority_is_named_once_with_its_remedy() -> None:
-    """The safeguards and the cluster's summary do not repeat it."""
+    """The safeguards do not repeat it. Only the job list says what it means for its results."""
     problems = (
         Problem("no-majority", "no majority", "critical"),
         Problem("no-leader", "this node sees no majority", "critical", election="default"),
@@ -352,28 +357,28 @@ def test_lost_majority_is_named_once_with_its_remedy() -> None:
     view = replace(HEALTHY, tolerates=-1, verdict="no majority")
     report, safeguards = replace(PROBLEMS, problems=problems), SafeguardReport("a", 0, (unknown,))
     page = parse_page(WebPageData(view, LeadershipHistoryView((), ()), JOBS, report, safeguards))
-    assert page.text.count("majority") == 1
-    assert page.find("header")[0].texts("p")[1:3] == [problems[2].message, "run leader doctor"]
+    assert page.text.replace(CUT_OFF_NOTE, "", 1).count("majority") == 1
+    assert CUT_OFF_NOTE in page.texts("p")
+    (box,), (message,) = page.find("header")[0].find("section"), verdict_messages(Verdict(view, report))
+    assert box.texts("p")[1:] == [*message.details, f"Do {message.remedy}"]
     assert "unknown: alert delivery" in page.texts("p")
 
 
 @pytest.mark.parametrize(
-    ("kind", "election", "counts", "next_run"),
+    ("kind", "election", "counts", "next_style"),
     [
-        ("no-majority", "", {"1 last seen ok": "badge dim"}, "unknown"),
-        ("no-leader", "default", {"1 last seen ok": "badge dim"}, "unknown"),
-        ("no-leader", "reports", {"1 ok": "badge green"}, "in 1h"),
+        ("no-majority", "", {"1 last seen ok": "badge dim"}, "dim"),
+        ("no-leader", "default", {"1 last seen ok": "badge dim"}, "dim"),
+        ("no-leader", "reports", {"1 ok": "badge green"}, None),
     ],
 )
-def test_job_in_an_outage_has_no_green_count_and_no_countdown(kind, election, counts, next_run) -> None:
+def test_job_in_an_outage_has_no_green_count_and_a_dim_next_time(kind, election, counts, next_style) -> None:
     """Another election's outage does not affect it."""
     jobs = replace(JOBS, jobs=(replace(SCHEDULED, recent=("done",), last_result=DONE),))
     problems = replace(PROBLEMS, problems=(Problem(kind, "outage", "critical", election=election),))
     page = parse_page(replace(DATA, jobs=jobs, problems=problems))
-    assert (styles(page.find("main")[0].find("div")[0], "span"), page.rows()[0]["Next run"]) == (
-        counts,
-        next_run,
-    )
+    assert styles(page.find("main")[0].find("div")[0], "span") == counts
+    assert styles(page, "td")["in 1h"] == next_style
 
 
 def test_service_that_runs_elsewhere_failed_earlier() -> None:

@@ -1,4 +1,4 @@
-"""What all screens on a terminal share: labels, colours and local times. Pipes get none of these."""
+"""What all screens on a terminal share: commands, colours and local times. Pipes get none of these."""
 
 import re
 from dataclasses import replace
@@ -7,37 +7,67 @@ import pytest
 
 from leader.base.snapshot import LeadershipHistoryView
 from leader.display.history import history_report
-from leader.display.job_list import summarize_jobs, with_labels
+from leader.display.job_list import summarize_jobs, with_commands
 from leader.display.jobs import job_details, job_table, run_table
+from leader.display.short_names import ShortNames
 from leader.display.terminal import MAX_LAYOUT_ROWS, print_page, truncate
-from leader.jobs.crontab.command_labels import job_labels
+from leader.jobs.crontab.short_commands import short_commands
+from leader.model.annotations import AnnotationReport
 from tests.unit.display.examples import PAST
-from tests.unit.display.job_examples import JOBS, LINE, TASKS, UNNAMED, UNNAMED_COMMANDS
+from tests.unit.display.job_examples import FAILED, JOBS, LINE, TASKS, UNNAMED, UNNAMED_COMMANDS
 from tests.unit.display.rendering import render
 
 FAILING = summarize_jobs(JOBS)[0]
 
 
-@pytest.mark.parametrize("width", [60, 80, 120])
-def test_unnamed_jobs_show_their_task_and_are_sorted_by_line(width: int) -> None:
-    """The whole name stays, because commands need it. Line 9 comes before line 10."""
-    jobs = with_labels(summarize_jobs(UNNAMED), job_labels(UNNAMED, UNNAMED_COMMANDS))
-    text = render(job_table(jobs, UNNAMED_COMMANDS), width=width)
-    assert re.findall(r"php-\w{10}  console app:(\w+)", text) == list(TASKS)
-    assert max(map(len, text.splitlines())) <= width
+HOSTS = [f"ip-10-0-{number}-207.eu-west-1.compute.internal" for number in (1, 2, 3)]
 
 
-def test_unnamed_job_shows_its_line_if_the_crontab_is_unreadable() -> None:
-    """That still tells the jobs apart."""
-    jobs = with_labels(summarize_jobs(UNNAMED), job_labels(UNNAMED, {}))
-    assert re.findall(r"cron.d/jobs:(\d+)", render(job_table(jobs, {}), width=60)) == ["9", "10", "11"]
+def unnamed_jobs(commands):
+    """Return three jobs of one program, which have run on different nodes."""
+    runs = (replace(FAILED, state="ended", node=host) for host in HOSTS)
+    jobs = zip(reversed(UNNAMED.jobs), runs, strict=True)
+    statuses = [replace(job, last_result=run, recent=("ended",) * 10) for job, run in jobs]
+    report = replace(UNNAMED, jobs=tuple(reversed(statuses)))
+    names = AnnotationReport(short_names={job.job: f"php@jobs:{job.lines[0].number}" for job in report.jobs})
+    return with_commands(summarize_jobs(report, annotations=names), short_commands(report, commands))
+
+
+@pytest.mark.parametrize("width", [80, 100, 140])
+def test_jobs_of_one_program_show_their_task_result_node_and_next_time(width: int) -> None:
+    """They are sorted by line, and line 9 comes before line 10."""
+    _, *rows = render(job_table(unnamed_jobs(UNNAMED_COMMANDS)), width=width).splitlines()
+    for number, (row, task) in enumerate(zip(rows, TASKS, strict=True), 1):
+        pattern = rf"php@jobs:{8 + number} +console app:{task} .*ended .*ip-10-0-{number}-207 .*in 1h.*"
+        assert re.fullmatch(pattern, row)
+        assert len(row) <= width
+
+
+def test_table_has_no_command_column_if_the_crontab_is_unreadable() -> None:
+    """The names still tell the jobs apart."""
+    header, *rows = render(job_table(unnamed_jobs({})), width=80).splitlines()
+    assert header.split() == ["JOB", "RECENT", "RESULT", "AGO", "NODE", "TOOK", "NEXT", "SCHEDULE"]
+    assert [row.split()[0] for row in rows] == ["php@jobs:9", "php@jobs:10", "php@jobs:11"]
+
+
+def test_long_node_names_stay_distinct_in_a_narrow_table() -> None:
+    """They have no domain that could be dropped."""
+    nodes = [f"production-worker-{number}-with-a-very-long-name" for number in (1, 2, 3)]
+    jobs = [
+        job._replace(
+            status=replace(job.status, last_result=replace(job.status.last_result, node=node)),
+            node_names=ShortNames(nodes),
+        )
+        for job, node in zip(unnamed_jobs(UNNAMED_COMMANDS), nodes, strict=True)
+    ]
+    assert len(set(re.findall(r"1m1s +(\S+)", render(job_table(jobs), width=80)))) == len(nodes)
 
 
 @pytest.mark.parametrize("rows", [1, MAX_LAYOUT_ROWS + 1])
 def test_each_recent_mark_has_the_colour_of_its_result(rows: int, capsys, monkeypatch) -> None:
     """Long tables have a renderer of their own."""
     monkeypatch.delenv("NO_COLOR", raising=False)
-    print_page([job_table([FAILING] * rows, {})], 80, colour=True)
+    print_page([job_table([FAILING] * rows)], 80, colour=True)
     marks = re.findall(r"\x1b\[([\d;]+)m([✔○✘])", capsys.readouterr().out)
     assert marks == [("32", "✔"), ("1;31", "○"), ("1;31", "✘")] * rows
 
@@ -45,7 +75,7 @@ def test_each_recent_mark_has_the_colour_of_its_result(rows: int, capsys, monkey
 def test_schedule_is_shown_whole_or_not_at_all() -> None:
     """A cut one would look like another time."""
     line = replace(LINE, schedule="0 2,6,10,14,18,22 * * 1-5")
-    table = job_table([FAILING._replace(status=replace(FAILING.status, lines=(line,)))], {})
+    table = job_table([FAILING._replace(status=replace(FAILING.status, lines=(line,)))])
     texts = [render(table, width=width) for width in range(40, 120)]
     assert {("SCHEDULE" in text, line.schedule in text) for text in texts} == {(True, True), (False, False)}
     assert truncate("purge --days 2200", 16) == "purge --days …"

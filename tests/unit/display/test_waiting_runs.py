@@ -42,7 +42,7 @@ def test_piped_tables_keep_the_state_of_a_waiting_run():
 def test_longest_awaited_name_fits_a_narrow_terminal():
     """The name is shortened."""
     jobs = presenters(UPLOAD, waits=replace(WAITS, waiting_for={RUN.id: "x" * 64}))
-    row = render(job_table(jobs, {}), width=60).splitlines()[1]
+    row = render(job_table(jobs), width=60).splitlines()[1]
     assert ("x…" in row, len(row) <= 60) == (True, True)
 
 

@@ -1,0 +1,84 @@
+"""The lower part of the web page's overview: the safeguards, nodes, Redis servers and elections."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from leader.base.plurals import format_count
+from leader.base.snapshot import ClusterStatusView
+from leader.display.formatting import cell, format_age
+from leader.display.history import incident_table, leadership_table
+from leader.display.nodes import describe_nodes, most_relevant, unlisted_stopped_count
+from leader.display.safeguards import safeguard_table
+from leader.display.short_names import ShortNames
+from leader.display.status import _vitals, cluster_notes, election_table, headline, instance_table
+from leader.display.table import TableColumn, TableData
+from leader.display.web.markup import Html, element, styled, table_section
+from leader.display.web.model import WebPageData
+from leader.problems.safeguards import SafeguardReport, SafeguardState
+
+MAX_NODE_ROWS = 20
+MAX_HISTORY_ROWS = 20
+"""The limit on leaderships and on incidents, equal to the default of `leader history`."""
+OMITTED_COLUMNS = ("TERM",)
+"""Only programs compare terms."""
+
+
+def cluster_section(data: WebPageData) -> Iterator[Html]:
+    """Render the safeguards and the tables of the cluster."""
+    view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
+    if data.safeguards:
+        # The verdict explains a lost majority, so the safeguards do not repeat it.
+        yield from _safeguard_section(data.safeguards, data.names, explain_unknown=view.tolerates >= 0)
+    yield from _node_section(view)
+    yield from (styled("p", data.names.in_cell(note)) for note in cluster_notes(view))
+    tables = {
+        "Redis servers": instance_table(view),
+        "Elections": election_table(view),
+        "Leaderships": leadership_table(history.leaderships),
+        "Incidents": incident_table(history.incidents),
+    }
+    yield from (table_section(title, _for_page(table, data.names)) for title, table in tables.items())
+    yield element("p", headline(view).text, class_="dim footer")
+
+
+def _for_page(table: TableData, names: ShortNames) -> TableData:
+    """Return a table of the commands with short names, and without the omitted columns."""
+    kept = [index for index, column in enumerate(table.columns) if column.title not in OMITTED_COLUMNS]
+    copy = TableData(*(table.columns[index] for index in kept))
+    for row in table.rows:
+        copy.add_row(*(names.in_cell(row[index]) for index in kept))
+    return copy
+
+
+def _node_section(view: ClusterStatusView) -> Iterator[Html]:
+    titles = "NODE", "STATE", "LAST SEEN", "VERSION", "LOAD", "MEMORY", "DISK FREE"
+    table = TableData(*map(TableColumn, titles), TableColumn("REASON", is_note=True))
+    nodes = describe_nodes(view)
+    for node in most_relevant(nodes, MAX_NODE_ROWS):
+        table.add_row(
+            node.name_cell(),
+            node.label(),
+            cell(format_age(node.seen_ms_ago)),
+            cell(node.entry.version if node.entry else ""),
+            *_vitals(node.live_entry.vitals if node.live_entry else None),
+            node.reason_cell(),
+        )
+    yield table_section("Nodes", table)
+    if more := len(nodes) - len(table.rows) + unlisted_stopped_count(view):
+        yield element(
+            "p", f"and {format_count(more, 'more node')}: ", element("code", "leader top"), class_="dim"
+        )
+
+
+def _safeguard_section(
+    report: SafeguardReport, names: ShortNames, *, explain_unknown: bool
+) -> Iterator[Html]:
+    """Render a table of the safeguards whose state needs a reason, and name the others."""
+    named = (SafeguardState.ON,) if explain_unknown else (SafeguardState.UNKNOWN, SafeguardState.ON)
+    others = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in named)
+    table_data = _for_page(safeguard_table(replace(report, safeguards=others)), names)
+    yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
+    for state in named:
+        if titles := [safeguard.title for safeguard in report.with_state(state)]:
+            label = element("span", state, class_="green" if state is SafeguardState.ON else "dim")
+            yield element("p", label, f": {', '.join(titles)}")
