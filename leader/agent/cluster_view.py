@@ -14,6 +14,7 @@ from leader.membership.entry import EXITING, FAILED_PREFIX
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock
+from leader.model.job_names import JobNames
 from leader.model.node_cron import NodeCronSnapshot
 from leader.node.namesakes import NamesakeTracker
 from leader.node.origin_monitor import OriginMonitor
@@ -40,6 +41,7 @@ class AgentClusterView:
         *,
         origin: OriginMonitor,
         namesakes: NamesakeTracker,
+        job_names: Callable[[], JobNames],
     ) -> None:
         self._node = config.node.name
         self._lease_ns = config.quorum.held_lease_ms * MILLISECOND_NS
@@ -50,6 +52,7 @@ class AgentClusterView:
         self._read_state = read_state
         self._origin = origin
         self._namesakes = namesakes
+        self._job_names = job_names
 
     # The election.
 
@@ -133,6 +136,9 @@ class AgentClusterView:
 
     def inventories(self) -> Mapping[str, NodeCronSnapshot]:
         return self._features.inventories()
+
+    def job_names(self) -> JobNames:
+        return self._job_names()
 
     def known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
         return self._features.known_inventories()

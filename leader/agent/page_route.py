@@ -17,6 +17,7 @@ from leader.display.web.page import write_page
 from leader.http_server.http import HttpRequest, HttpResponse, error_response, respond_in_slices
 from leader.http_server.router import FeatureRoutes
 from leader.jobs.run_log.service import RunLogService
+from leader.model.job_names import JobNames
 
 HEADERS = (("Content-Security-Policy", POLICY), ("X-Content-Type-Options", "nosniff"))
 RUN_LOG_TIMEOUT_S = 2
@@ -27,19 +28,20 @@ def register_page_route(
     routes: FeatureRoutes,
     read_data: Callable[[str], Steps[WebPageData]],
     run_log: SupervisedFeature[RunLogService],
+    job_names: Callable[[], JobNames],
 ) -> None:
     """Register the page. `read_data` collects the data for the named job, or for the overview if it is ""."""
 
     async def produce(request: HttpRequest, query: WebPageQuery) -> HttpResponse:
         # The log comes first, because the leadership must be read in the last step (rule R6).
-        day, runs = None, None
-        if not query.job:
+        day, runs, job = None, None, job_names().resolve(query.job)
+        if not job:
             day = await run_log.call_async(lambda log: log.summarizer.get(RUN_LOG_TIMEOUT_S), None)
-        elif is_valid_name(query.job):
-            runs = await run_log.call_async(lambda log: log.list_for_page(query.job, RUN_LOG_TIMEOUT_S), None)
+        elif is_valid_name(job):
+            runs = await run_log.call_async(lambda log: log.list_for_page(job, RUN_LOG_TIMEOUT_S), None)
 
         def render() -> Steps[HttpResponse]:
-            data = replace((yield from read_data(query.job)), day=day, runs=runs)
+            data = replace((yield from read_data(job)), day=day, runs=runs)
             body = write_page(data, query).encode()
             status = 404 if query.job and not data.jobs.jobs else 200
             return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")

@@ -40,6 +40,9 @@ def with_current_facts(
     if outage is None:
         return updated
     interrupted = set(outage.jobs.get(INTERRUPTED, ()))
+    outage = outage._replace(
+        jobs={label: state.job_names.all_shown(jobs) for label, jobs in outage.jobs.items()}
+    )
     for index, notification in enumerate(updated):
         problem = notification.alert.problem
         was_interrupted = problem.kind == ProblemKind.INTERRUPTED and notification.reports_problem

@@ -36,7 +36,7 @@ class AlertMessage(NamedTuple):
     def jobs(self) -> list[str]:
         """The sorted names of the affected jobs."""
         problems = [entry.alert.problem for entry in self.notifications]
-        jobs = {problem.shown_job for problem in problems if problem.job}
+        jobs = {problem.exported_job for problem in problems if problem.job}
         if any(problem.kind == ProblemKind.NO_MAJORITY for problem in problems):
             jobs.update(self.outage_jobs)
         return sorted(jobs)
@@ -137,7 +137,7 @@ def format_text(notifications: Sequence[Notification]) -> str:
     """Return one line per notification, truncated to fit in an environment variable."""
     body, outage = bytearray(), outage_of(notifications)
     # A run that may still start late has no alert yet, and so no line of its own.
-    described = {entry.alert.problem.job for entry in notifications}
+    described = {entry.alert.problem.shown_job for entry in notifications}
     forecasts = _list_forecasts(outage, described) if outage else []
     for line in chain(map(format_line, notifications), forecasts):
         body += (b"\n" if body else b"") + line.encode()

@@ -32,6 +32,16 @@ def looks_generated(name: str) -> bool:
     return bool(program) and len(digest) == HASH_LENGTH and not digest.strip(HASH_ALPHABET)
 
 
+def is_job_reference(value: object) -> bool:
+    """Return whether a value is a valid name, or has the form of a short one such as `python@app:3`.
+
+    Neither needs quotes in a shell. `model/job_names.py` has the rules.
+    """
+    if isinstance(value, str) and "@" in value:
+        return len(value) <= MAX_NAME_LENGTH and not value.strip("".join(NAME_CHARACTERS) + "@:/")
+    return is_valid_name(value)
+
+
 def is_printable(char: str) -> bool:
     """Return whether a character is safe to display within a line."""
     return char.isprintable() or char in TYPOGRAPHIC_CHARACTERS

@@ -5,6 +5,7 @@ import os
 from leader.api.client import Client
 from leader.api.job_control import fetch_missed_runs
 from leader.base.clock import utc_iso
+from leader.cli.job_argument import fetch_names
 from leader.cli.output import print_note
 from leader.errors import AgentUnreachable
 from leader.guards.claimed_run import UNDECIDED
@@ -30,11 +31,11 @@ def catch_up_missed_runs(agent: Client) -> int:
             raise
         return UNDECIDED  # cron would mail the error every minute
     if is_terminal:
+        names = fetch_names(agent)
         for run in runs:
             if run.obstacle:
-                print_note(
-                    f"the run of {run.job} that was due at {utc_iso(run.tick_ms)} waits: {run.obstacle}"
-                )
+                name, due = names.shown_name(run.job), utc_iso(run.tick_ms)
+                print_note(f"the run of {name} that was due at {due} waits: {run.obstacle}")
         if not runs:
             print_note("there is no missed run to catch up")
     return Launcher(fetch_runs, agent.socket_path, print_note, print_progress).launch(runs)

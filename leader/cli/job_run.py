@@ -5,9 +5,10 @@ import shlex
 
 from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
-from leader.base.sanitize import name_argument
+from leader.base.sanitize import looks_generated, name_argument
 from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import LeadershipStatus
+from leader.cli.job_argument import name_job
 from leader.cli.output import print_note
 from leader.display.logged_runs import describe_run
 from leader.errors import LeaderError, Refused, UsageError
@@ -26,8 +27,9 @@ from leader.jobs.crontab.execution.ssh_run import (
     leader_destination,
     run_over_ssh,
 )
-from leader.jobs.crontab.job_lines import LocalJobCrontabLine, read_job_lines
+from leader.jobs.crontab.job_lines import LocalJobCrontabLine, find_local_jobs, read_job_lines
 from leader.model.inventory import CronGuardCommand
+from leader.model.job_names import short_forms
 from leader.model.job_status import JobStatus, JobStatusReport
 
 
@@ -47,7 +49,9 @@ def run_job(
             raise UsageError("--ssh runs the job on the leader, and --force runs it here: give one of them")
         check_destination_template(ssh)
     report = fetch_job_status(agent, name)
-    job = _select_job(report.jobs, name, election)
+    shown = name_job(agent, name, report.jobs).shown
+    job = _select_job(report.jobs, name, shown, election)
+    # The leader checks the typed name against its own crontabs, so it does not get the agent's choice.
     command = _command(name, election, location)
     if not force:
         leadership = agent.leadership(job.election)
@@ -57,25 +61,28 @@ def run_job(
         if refusal := _cluster_refusal(report, leadership, command, has_ssh=bool(ssh)):
             raise Refused(refusal)
         if ssh and not leadership.leader:
-            return _run_on_leader(job, leadership.holder, ssh, command)
-    local = _local_line(job, report.node, agent.socket_path, location)
+            return _run_on_leader(job, shown, leadership.holder, ssh, command)
+    local = _local_line(job, shown, report.node, agent.socket_path, location)
+    if name != job.job:
+        _check_short_name(name, local, agent.socket_path)
     if force:
         print_note(f"warning: {force_warning(job.running)}")
     print_note(f"running {local.guard.location} as {local.guard.user}")
-    return _report_result(agent, job, run_line(local, "--force" if force else "--manual"))
+    return _report_result(agent, job, shown, run_line(local, "--force" if force else "--manual"))
 
 
 def check_local_run(agent: Client, name: str, election: str) -> None:
     """Raise the `LeaderError` with which `run_job` would refuse to start the job on this node, if any."""
     report = fetch_job_status(agent, name)
-    job = _select_job(report.jobs, name, election)
-    command = _command(name, election if len(report.jobs) > 1 else None, "")
+    shown = name_job(agent, name, report.jobs).shown
+    job = _select_job(report.jobs, name, shown, election)
+    command = _command(shown, election if len(report.jobs) > 1 else None, "")
     leadership = agent.leadership(election)
     if leadership.holder and not leadership.leader:
         raise Refused(f"{leadership.holder} leads, so run this there: {shlex.join(command)}")
     if refusal := _cluster_refusal(report, leadership, command, has_ssh=False):
         raise Refused(refusal)
-    _local_line(job, report.node, agent.socket_path, "")
+    _local_line(job, shown, report.node, agent.socket_path, "")
 
 
 def _command(name: str, election: str | None, location: str) -> list[str]:
@@ -83,28 +90,46 @@ def _command(name: str, election: str | None, location: str) -> list[str]:
     return ["leader", "job", "run", *([*options, "--", name] if name.startswith("-") else [name, *options])]
 
 
-def _local_line(job: JobStatus, node: str, socket: str, location: str) -> LocalJobCrontabLine:
-    local = _select_line(_runnable_lines(job, node, socket), location)
+def _local_line(job: JobStatus, shown: str, node: str, socket: str, location: str) -> LocalJobCrontabLine:
+    local = _select_line(_runnable_lines(job, shown, node, socket), shown, location)
     if local.line.stray_percents or local.line.character_fixes:
         raise Refused(f"cron does not run {local.guard.location} as it is meant: see `leader doctor`")
     return local
 
 
-def _select_job(jobs: tuple[JobStatus, ...], name: str, election: str | None) -> JobStatus:
+def _check_short_name(typed: str, local: LocalJobCrontabLine, socket: str) -> None:
+    """Refuse a line unless this machine's crontabs confirm that the typed name can mean only its job.
+
+    Otherwise a compromised agent could answer root's `leader job run python` with any line of that program.
+    """
+    line = local.guard
+    if typed not in short_forms(line) or find_local_jobs(typed, socket) - {line.job}:
+        raise Refused(
+            f"in this machine's crontabs, {typed} does not identify one line: "
+            f"to run {line.location}, use `leader job run {name_argument(line.job)}`"
+        )
+
+
+def _select_job(jobs: tuple[JobStatus, ...], name: str, shown: str, election: str | None) -> JobStatus:
     # The agent is less privileged than this command may be, so its response must not select another job.
-    scheduled = [job for job in jobs if job.job == name and job.lines]
+    # A short name gives only the program here. `_check_short_name` confirms the rest.
+    program = name.partition("@")[0]
+    named = [job for job in jobs if job.job == name] or [
+        job for job in jobs if looks_generated(job.job) and job.job.rpartition("-")[0] == program
+    ]
+    scheduled = [job for job in named if job.lines]
     if not scheduled:
         raise Refused(
-            f"{name} is in no crontab that the agents can read: "
-            f"run `leader once --manual {name} -- COMMAND` on the leader"
+            f"{shown} is in no crontab that the agents can read: "
+            f"run `leader once --manual {named[0].job if named else name} -- COMMAND` on the leader"
         )
     selected = [job for job in scheduled if election in (None, job.election)]
     if len(selected) != 1:
         elections = ", ".join(job.election for job in scheduled)
-        raise UsageError(f"{name} is scheduled in {elections}: choose one with --election")
+        raise UsageError(f"{shown} is scheduled in {elections}: choose one with --election")
     if all(line.guard == CronGuardCommand.IS_LEADER for line in selected[0].lines):
         raise Refused(
-            f"{name} is guarded by is-leader, so it has no manual runs: use leader once or leader-once"
+            f"{shown} is guarded by is-leader, so it has no manual runs: use leader once or leader-once"
         )
     return selected[0]
 
@@ -130,7 +155,7 @@ def _cluster_refusal(
     )
 
 
-def _run_on_leader(job: JobStatus, leader: str, template: str, command: list[str]) -> int:
+def _run_on_leader(job: JobStatus, shown: str, leader: str, template: str, command: list[str]) -> int:
     """Run `command` on the leader over SSH, and return its exit code. `template` is the value of `--ssh`."""
     destination = leader_destination(template, leader)
     users = sorted({line.user for line in job.lines if line.may_claim and leader in line.nodes})
@@ -138,18 +163,18 @@ def _run_on_leader(job: JobStatus, leader: str, template: str, command: list[str
     code = run_over_ssh(destination, command, users)
     if code == SSH_FAILED:
         print_note(
-            f"ssh to {destination} failed or was interrupted, or {job.job} itself exited with {code}: "
-            f"the job may have started, so check `leader jobs {name_argument(job.job)}` before repeating it"
+            f"ssh to {destination} failed or was interrupted, or {shown} itself exited with {code}: "
+            f"the job may have started, so check `leader jobs {name_argument(shown)}` before repeating it"
         )
     return code
 
 
-def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCrontabLine]:
+def _runnable_lines(job: JobStatus, shown: str, node: str, socket: str) -> list[LocalJobCrontabLine]:
     """Return the job's local crontab lines that this user may run and that use the agent at `socket`."""
     listed = [line for line in job.lines if node in line.nodes]
     if not listed:
         nodes = ", ".join(sorted({other for line in job.lines for other in line.nodes}))
-        raise Refused(f"no crontab of {node} has {job.job}: copy its line from {nodes}")
+        raise Refused(f"no crontab of {node} has {shown}: copy its line from {nodes}")
     # Any user can write a line with this name, so those who may not claim jobs are left out.
     allowed = [line for line in listed if line.may_claim]
     if not allowed:
@@ -162,7 +187,7 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
     own_user = scheduler.user if scheduler else current_user()
     sources = {(line.file, line.user) for line in allowed if os.geteuid() == 0 or line.user == own_user}
     if not sources:
-        raise Refused(f"{job.job} runs as {allowed[0].user}: run this command as that user or with sudo")
+        raise Refused(f"{shown} runs as {allowed[0].user}: run this command as that user or with sudo")
     lines = [
         local
         for file, user in sorted(sources)
@@ -172,11 +197,11 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
         and os.path.realpath(local.socket) == os.path.realpath(socket)
     ]
     if not lines:
-        raise Refused(f"{allowed[0].file} has no valid line for {job.job}: see `leader doctor`")
+        raise Refused(f"{allowed[0].file} has no valid line for {shown}: see `leader doctor`")
     return lines
 
 
-def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCrontabLine:
+def _select_line(lines: list[LocalJobCrontabLine], shown: str, location: str) -> LocalJobCrontabLine:
     """Choose which of a job's crontab lines to run manually.
 
     `location` is the value of `--line`. Without it, the first line is chosen, provided that all lines do
@@ -189,7 +214,7 @@ def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCro
     if location in by_location:
         return by_location[location]
     if location or any(_effect(local) != _effect(first) for local in lines):
-        raise UsageError(f"{first.guard.job} is at {', '.join(by_location)}: choose one with --line")
+        raise UsageError(f"{shown} is at {', '.join(by_location)}: choose one with --line")
     guards = [first.line.job, *(call.parsed for _, call in first.line.calls if call.name == "once")]
     if others := {name for guard in guards if guard for name in guard.names} - {first.guard.job}:
         raise UsageError(
@@ -205,7 +230,7 @@ def _effect(local: LocalJobCrontabLine) -> object:
     return local.guard.user, entry.line[entry.start : entry.end], entry.settings
 
 
-def _report_result(agent: Client, before: JobStatus, line_code: int) -> int:
+def _report_result(agent: Client, before: JobStatus, shown: str, line_code: int) -> int:
     """Print the result of a manual job run as the agent recorded it, and return the exit code.
 
     The crontab line's own exit code, `line_code`, may hide a failure, as with `job >/dev/null || true`.
@@ -218,9 +243,9 @@ def _report_result(agent: Client, before: JobStatus, line_code: int) -> int:
         return line_code
     known = {run.id for run in before.runs}
     for run in (run for job in jobs for run in job.runs if run.manual and run.id not in known):
-        print_note(describe_run(before.job, run))
+        print_note(describe_run(shown, run))
         return run.code or line_code
     running = [describe_run("it", run) for job in jobs for run in job.running]
     reason = running[0] if running else f"its exit code was {line_code}"
-    print_note(f"the line ended without starting {before.job}: {reason}")
+    print_note(f"the line ended without starting {shown}: {reason}")
     return UNDECIDED

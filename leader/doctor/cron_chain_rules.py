@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from difflib import get_close_matches
 from functools import cache
 from graphlib import CycleError, TopologicalSorter
@@ -44,6 +44,8 @@ class ClusterJobFacts:
     """By election, the nodes that can lead it but lack the job controls."""
     nodes_without_election: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The nodes that lack each election which another node can lead, and this one does not have."""
+    short_names: Mapping[str, str] = field(default_factory=dict)
+    """The short names of the cluster's jobs, by exact name."""
 
 
 NO_CLUSTER = ClusterJobFacts()
@@ -63,6 +65,12 @@ class JobDefinition:
     """Also true for `LEADER_RERUN=0`, which marks a job that must not be repeated."""
     records_results: bool = True
     """False for an `is-leader` line. It has a definition for each name by which a child may mean it."""
+    short_name: str = ""
+
+    @property
+    def name(self) -> str:
+        """What a finding calls the job. Its parents are called as `LEADER_NEEDS` has them."""
+        return self.short_name or self.key[0]
 
 
 def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
@@ -94,7 +102,11 @@ def check_job_controls(
 ) -> list[DoctorFinding]:
     """Check the jobs of all crontabs together."""
     unrecorded = {job.key[0]: job.location for job in jobs if not job.records_results}
-    jobs = [job for job in jobs if job.records_results]
+    jobs = [
+        replace(job, short_name=cluster.short_names.get(job.key[0], ""))
+        for job in jobs
+        if job.records_results
+    ]
     graph = _JobGraph(jobs)
     return [
         *islice(_cycles(graph), MAX_FINDINGS),
@@ -173,7 +185,7 @@ def _unknown_parents(
         yield DoctorFinding(
             WARNING,
             "crontab-parent-unknown",
-            f"{job.location}: {job.key[0]} needs {name}, {fault}",
+            f"{job.location}: {job.name} needs {name}, {fault}",
             "without that job's success it does not start, and raises an alert",
             remedy,
         )
@@ -195,7 +207,7 @@ def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[
         # Of two jobs that need each other, one must come first. The rule for cycles reports them.
         for key in (key for key in graph.parents(job) if job.key not in graph.edges[key]):
             if delay_ms := find_delay_ms(times_of(job), parent_times(key), now_ms):
-                child, parent, delay = job.key[0], key[0], format_duration(delay_ms)
+                child, parent, delay = job.name, key[0], format_duration(delay_ms)
                 yield DoctorFinding(
                     WARNING,
                     "crontab-parent-later",
@@ -230,7 +242,7 @@ def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator
             yield DoctorFinding(
                 WARNING,
                 "crontab-parent-rerun",
-                f"{job.location}: {job.key[0]} lacks the LEADER_RERUN of {parent[0]}, for which it waits",
+                f"{job.location}: {job.name} lacks the LEADER_RERUN of {parent[0]}, for which it waits",
                 f"a crash during the wait interrupts both, and only {parent[0]} is repeated",
                 f"add LEADER_RERUN={format_duration(windows_ms[parent])}, "
                 "or LEADER_RERUN=0 if the job is not safe to repeat",
@@ -243,7 +255,7 @@ def _older_candidates(
     affected = [job for job in jobs if job.key[1] in older and _uses_job_controls(job.settings)]
     if affected:
         nodes = list_names(sorted({node for job in affected for node in older[job.key[1]]}))
-        names = list_names(sorted({job.key[0] for job in affected}))
+        names = list_names(sorted({job.name for job in affected}))
         yield DoctorFinding(
             WARNING,
             "node-ignores-settings",

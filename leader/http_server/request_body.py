@@ -5,7 +5,7 @@ from base64 import b64decode
 from collections.abc import Mapping
 from contextlib import suppress
 
-from leader.base.sanitize import NAME_RULE, is_printable, is_valid_name
+from leader.base.sanitize import NAME_RULE, is_job_reference, is_printable, is_valid_name
 
 MAX_DURATION_MS = 2**53
 
@@ -36,6 +36,11 @@ class JsonRequestBody:
     def name(self, name: str, default: str) -> str:
         """Return the field `name`, checking that its value is a valid job, election or node name."""
         return validate_name(self._content.get(name, default), name)
+
+    def job_reference(self, name: str) -> str:
+        """Return the field `name`, checking that its value can be a job's exact or short name."""
+        value = self._content.get(name)
+        return str(value) if is_job_reference(value) else validate_name(value, name)
 
     def flag(self, name: str) -> bool:
         """Return a boolean field, which defaults to false."""

@@ -14,18 +14,16 @@ agent derives them from the lines of all nodes, and sends them to screens with i
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import field
+from dataclasses import field, replace
 from enum import IntEnum
 from functools import cached_property
 
 from leader.base.immutable import immutable
-from leader.base.sanitize import MAX_NAME_LENGTH, NAME_CHARACTERS, is_valid_name, name_argument
+from leader.base.sanitize import is_job_reference, is_valid_name, name_argument
 from leader.model.inventory import GuardedCrontabLine
 
 FORMS = 3
 """The program, and the two forms with a location."""
-SHORT_NAME_CHARACTERS = NAME_CHARACTERS | set("@:/")
-"""No shell needs quotes for these. An exact name has none of the last three."""
 
 
 class Precedence(IntEnum):
@@ -48,6 +46,12 @@ class JobNames:
     """By exact name, for the jobs that have another one."""
     ambiguous: Mapping[str, Collection[str]] = field(default_factory=dict)
     """The exact names of the jobs that would share a form, such as `python`, by that form."""
+    is_for_alerts: bool = False
+    """Whether the suggested commands may be read long after the crontabs have changed."""
+
+    def for_alerts(self) -> "JobNames":
+        """Return the same names for messages that are sent or stored."""
+        return replace(self, is_for_alerts=True)
 
     def shown(self, job: str) -> str:
         """Return what screens and messages call the job with this exact name."""
@@ -58,8 +62,14 @@ class JobNames:
         return sorted(set(map(self.shown, jobs)))
 
     def argument(self, job: str) -> str:
-        """Return a job's name as the last argument of a suggested command."""
-        return name_argument(self.shown(job))
+        """Return a job's name as the last argument of a suggested command.
+
+        In an alert, that is never a name with a line number. Say `python@app:3` fails at night, and a deploy
+        inserts a line above it. In the morning, `leader job logs python@app:3` would show the former line 2.
+        A bare `pg_dump` does not move, and is refused once a second line runs that program.
+        """
+        shown = self.shown(job)
+        return name_argument(job if self.is_for_alerts and not is_valid_name(shown) else shown)
 
     def resolve(self, typed: str) -> str:
         """Return the exact name of the job with this short name. Any other name is returned unchanged."""
@@ -72,6 +82,9 @@ class JobNames:
     @cached_property
     def _exact_names(self) -> dict[str, str]:
         return {short: exact for exact, short in self.short_names.items()}
+
+
+EXACT_NAMES = JobNames()
 
 
 def name_jobs(
@@ -116,6 +129,12 @@ def name_jobs(
     return JobNames(short_names, ambiguous)
 
 
+def short_forms(line: GuardedCrontabLine) -> set[str]:
+    """Return each short name that a line's job could have, depending on the other jobs."""
+    depths = range(FORMS if line.has_generated_name else 0)
+    return {_form(line.job, line.file, line.number, depth) for depth in depths} - {""}
+
+
 def _form(job: str, file: str, number: int, depth: int) -> str:
     """Return the program with the last `depth` parts of its crontab's path, or "" if that is unusable."""
     form = job.rpartition("-")[0]
@@ -123,4 +142,4 @@ def _form(job: str, file: str, number: int, depth: int) -> str:
         return ""
     if depth:
         form = f"{form}@{'/'.join(file.split('/')[-depth:])}:{number}"
-    return form if len(form) <= MAX_NAME_LENGTH and SHORT_NAME_CHARACTERS.issuperset(form) else ""
+    return form if is_job_reference(form) else ""

@@ -1,6 +1,6 @@
 """Mutes, which suppress the delivery of alerts during planned work. Times are Unix milliseconds."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from leader.base.durations import DAY_MS, MINUTE_MS, SECOND_MS, format_duration
 from leader.base.immutable import immutable
@@ -40,14 +40,15 @@ class MuteChangeResult:
     older_nodes: tuple[str, ...]
 
 
-def describe_mutes(mutes: Sequence[Mute], now_ms: int) -> str:
+def describe_mutes(mutes: Sequence[Mute], now_ms: int, short_names: Mapping[str, str] | None = None) -> str:
     """Describe active mutes in one printable line, which is empty if there are none."""
     parts = [f"all alerts are muted {_describe_period(mute, now_ms)}" for mute in mutes if not mute.job]
     of_jobs = [mute for mute in mutes if mute.job]
+    shown = [(short_names or {}).get(mute.job, mute.job) for mute in of_jobs[:MAX_NAMED_JOBS]]
     if len(of_jobs) == 1:
-        parts.append(f"the alerts of {of_jobs[0].job} are muted {_describe_period(of_jobs[0], now_ms)}")
+        parts.append(f"the alerts of {shown[0]} are muted {_describe_period(of_jobs[0], now_ms)}")
     elif of_jobs:
-        names = ", ".join(mute.job for mute in of_jobs[:MAX_NAMED_JOBS])
+        names = ", ".join(shown)
         more = f" and {len(of_jobs) - MAX_NAMED_JOBS} more" if len(of_jobs) > MAX_NAMED_JOBS else ""
         longest = format_remaining(max(mute.until_ms for mute in of_jobs) - now_ms)
         parts.append(f"the alerts of {names}{more} are muted for up to {longest}")

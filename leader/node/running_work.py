@@ -10,6 +10,7 @@ from leader.election.driver import ElectionDriver
 from leader.election.shutdown import GuardOwner
 from leader.jobs.claims.coordinator import JobCoordinator
 from leader.model.gap import LINE_NONCE_PREFIX
+from leader.model.job_names import EXACT_NAMES, JobNames
 from leader.model.services import ServiceReport
 from leader.node.cron_jobs import MAX_JOB_AGE_MS
 
@@ -35,6 +36,7 @@ class RunningJobsSummary:
     """The processes behind `guarded`."""
     leftovers: Mapping[str, str] = field(default_factory=dict)
     """By service, a process that has outlived its main process."""
+    job_names: JobNames = EXACT_NAMES
 
     @property
     def has_jobs(self) -> bool:
@@ -56,7 +58,7 @@ class RunningJobsSummary:
             owners = (f"user {each.user}, pid {each.pid}" for each in self.owners[:MAX_LISTED_NAMES])
             parts[0] += f" ({'; '.join(owners)})"
         parts += ["what ran before the agent's restart"] if self.is_returning else []
-        parts += (f"job {job}" for job in self.jobs)
+        parts += (f"job {job}" for job in self.job_names.all_shown(self.jobs))
         for name in self.services:
             process = f"process {self.leftovers[name]} of " if name in self.leftovers else ""
             parts.append(f"{process}service {name}" if name else "a command with --stop-on-drain")

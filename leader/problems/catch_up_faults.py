@@ -51,13 +51,16 @@ def _election_faults(
     state: ClusterState, election: str, candidates: Sequence[NodeCronSnapshot]
 ) -> Iterator[tuple[str, Fault]]:
     """Yield each fault of these candidates in an election, after the name of its node."""
+    shown = state.job_names.shown
     lines = {node.node: [line for line in node.lines(election) if line.catch_up_ms] for node in candidates}
-    jobs = {node: {state.line_fingerprint(line): line.job for line in own} for node, own in lines.items()}
+    jobs = {
+        node: {state.line_fingerprint(line): shown(line.job) for line in own} for node, own in lines.items()
+    }
     all_jobs = {fingerprint: job for own in jobs.values() for fingerprint, job in own.items()}
     for node in candidates:
         if not all(line.has_launcher for line in lines[node.node]):
             yield node.node, ("cron runs no launcher", LAUNCHER_REMEDY)
-        late_start_faults = [_late_start_fault(line, node) for line in lines[node.node]]
+        late_start_faults = [_late_start_fault(line, shown(line.job), node) for line in lines[node.node]]
         yield from ((node.node, fault) for fault in late_start_faults if fault)
         if all_jobs and (fault := _erasure_fault(node, jobs[node.node], all_jobs)):
             yield node.node, fault
@@ -78,11 +81,11 @@ def _erasure_fault(
     return None
 
 
-def _late_start_fault(line: GuardedCrontabLine, node: NodeCronSnapshot) -> Fault | None:
+def _late_start_fault(line: GuardedCrontabLine, job: str, node: NodeCronSnapshot) -> Fault | None:
     """Return why a line's `LEADER_CATCH_UP` or `LEADER_RERUN` cannot act, or None if it can."""
     if path := node.unloaded_path(line):
         return f"cron may not have reloaded {path}", "restart cron there"
-    name = f"{line.job} ({line.location})"
+    name = f"{job} ({line.location})"
     # A run starts at least a minute late, and only until the next one is due.
     if _is_due_every_minute(line.schedule):
         return f"{name} is due every minute, so it cannot start late", EVERY_MINUTE_REMEDY

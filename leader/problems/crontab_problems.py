@@ -124,7 +124,7 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
         for finding in node.inventory.findings:
             findings.setdefault(finding, []).append(node.node)
         for line in node.inventory.refused_lines:
-            refused_jobs.setdefault(line.file, set()).add(line.job)
+            refused_jobs.setdefault(line.file, set()).add(state.job_names.shown(line.job))
     file_faults = _file_faults(state)
     yield from (fault.problem for fault in file_faults.values())
     reported: set[tuple[str, ...]] = set()

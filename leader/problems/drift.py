@@ -1,6 +1,6 @@
 """The problem of candidates whose crontabs, time zones or settings differ."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
 from leader.base.plurals import list_names
 from leader.model.cluster_state import ClusterState
@@ -19,7 +19,7 @@ def drift_problems(state: ClusterState) -> Iterator[Problem]:
         for node in state.candidates(election):
             if node.status.settings_digest:
                 settings.setdefault(node.status.settings_digest, set()).add(node.node)
-        if problem := _compare_lines(_comparable_nodes(state, election), election, state.now_ms):
+        if problem := _compare_lines(state, election):
             yield problem
     if len(settings) > 1:
         fault = f"the [jobs] settings differ between {_describe_groups(settings.values())}"
@@ -40,7 +40,8 @@ def _comparable_nodes(state: ClusterState, election: str) -> list[NodeCronSnapsh
     return [node for node in state.candidates(election) if node.is_known and node.has_lines(election)]
 
 
-def _compare_lines(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> Problem | None:
+def _compare_lines(state: ClusterState, election: str) -> Problem | None:
+    nodes, now_ms = _comparable_nodes(state, election), state.now_ms
     by_inventory: dict[int, list[NodeCronSnapshot]] = {}
     for node in nodes:
         by_inventory.setdefault(id(node.inventory), []).append(node)
@@ -57,7 +58,8 @@ def _compare_lines(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int
     jobs = sorted({line[0] for line in frozenset.union(*versions) - frozenset.intersection(*versions)})
     without_zones = {frozenset(line[:2] for line in version) for version in versions}
     what, variant = ("time zones", ProblemVariant.TIME_ZONES) if len(without_zones) == 1 else ("crontabs", "")
-    fault = f"the {what} differ between {_describe_groups(versions.values())} for {list_names(jobs)}"
+    shown = list_names(state.job_names.all_shown(jobs))
+    fault = f"the {what} differ between {_describe_groups(versions.values())} for {shown}"
     names = tuple(node.node for node in nodes)
     on_all_nodes = set.intersection(*({line[0] for line in version} for version in versions))
     lacking = tuple(job for job in jobs if job not in on_all_nodes)

@@ -66,6 +66,8 @@ class Problem:
     """Words for a summary, such as why a run did not start."""
     job_alias: str = ""
     """What to call the job, if a user who is not permitted may have chosen its name. See `job_alias`."""
+    short_name: str = ""
+    """The job's short name when the problem was found, if it had one."""
     is_plain: bool = False
     """Whether only the public fields are known, so that `fault` includes the cause and the note."""
 
@@ -86,7 +88,12 @@ class Problem:
 
     @property
     def shown_job(self) -> str:
-        """The job's name for alerts, or "" if the problem is not about a job."""
+        """The job's name in messages, or "" if the problem is not about a job."""
+        return self.job_alias or self.short_name or self.job
+
+    @property
+    def exported_job(self) -> str:
+        """The job's name in `LEADER_JOBS`. Scripts route alerts by it, so it is never the short one."""
         return self.job_alias or self.job
 
     @property
@@ -124,6 +131,7 @@ class Problem:
     def to_verdict_json(self) -> dict[str, Any]:
         """Return the public fields, and those that the screens need to tell the remedy from the message."""
         extra = {"advice": self.advice, "remedy": self.remedy, "variant": self.variant, "nodes": self.nodes}
+        extra["short_name"] = self.short_name
         return self.to_json() | {name: value for name, value in extra.items() if value}
 
     @classmethod
@@ -136,6 +144,7 @@ class Problem:
             fault=problem.fault.removesuffix(str(FaultText(advice=advice))),
             advice=advice,
             remedy=str(document.get("remedy", "")),
+            short_name=str(document.get("short_name", "")),
             variant=str(document.get("variant", problem.variant)),
             nodes=tuple(map(str, document.get("nodes", ()))),
         )

@@ -5,6 +5,7 @@ The default is at least a day. With an hour, month-end runs and retries would ra
 
 from leader.base.durations import DAY_MS, format_duration
 from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_names import EXACT_NAMES, JobNames
 from leader.model.run_details import RunStage, RunTicket
 from leader.model.runs import RunState, is_line_run
 
@@ -32,18 +33,20 @@ def is_slow(job: JobHistory, run: JobHistoryEntry, ticket: RunTicket, now_ms: in
     return now_ms - run.started_ms >= slow_after_ms(job, ticket)
 
 
-def describe_slow_run(job: JobHistory, run: JobHistoryEntry, ticket: RunTicket) -> str:
+def describe_slow_run(
+    job: JobHistory, run: JobHistoryEntry, ticket: RunTicket, names: JobNames = EXACT_NAMES
+) -> str:
     """Describe a slow run by its limit. With its age, each check would rewrite the alert."""
-    activity = f"waiting for {describe_awaited(job, ticket)}" if ticket.is_waiting else "running"
+    activity = f"waiting for {describe_awaited(job, ticket, names)}" if ticket.is_waiting else "running"
     limit_ms = ticket.slow_after_ms or round(slow_after_ms(job, ticket), -3)  # whole seconds
     text = f"is slow on {run.node}: still {activity} after {format_duration(limit_ms)}"
     waited_ms = round(ticket.waited_ms, -3)
     return f"{text} (it first waited {format_duration(waited_ms)})" if waited_ms else text
 
 
-def describe_awaited(job: JobHistory, ticket: RunTicket) -> str:
+def describe_awaited(job: JobHistory, ticket: RunTicket, names: JobNames = EXACT_NAMES) -> str:
     """Return the words that follow "waiting for": a job's name if it is known."""
     if ticket.blocker:
-        return "its previous run" if ticket.blocker == job.key[0] else ticket.blocker
+        return "its previous run" if ticket.blocker == job.key[0] else names.shown(ticket.blocker)
     is_queued_for_shared_lock = ticket.stage == RunStage.QUEUED and ticket.lock and ":" not in ticket.lock
     return f"the lock {ticket.lock}" if is_queued_for_shared_lock else "its turn"

@@ -43,20 +43,24 @@ def describe_blocking_parent(state: ClusterState, job: JobHistory, run: JobHisto
 
     A parent that did not start either is passed over, so all jobs of a chain name the one that needs repair.
     """
-    chain = [job.key[0]]
+    chain, shown = [job.key[0]], state.job_names.shown
     while (name := state.run_ticket(job.key, run).blocker) and len(chain) <= MAX_CHAIN_LENGTH:
         if name in chain:
-            return f"{name} needs itself" if name == chain[-1] else f"{name} and {chain[-1]} need each other"
+            first, last = shown(name), shown(chain[-1])
+            return f"{first} needs itself" if first == last else f"{first} and {last} need each other"
         chain.append(name)
         parent = _find_job(state, name, job.key[1])
         if parent is None:
-            return f"the job {name} is unknown"
+            is_short = state.job_names.resolve(name) != name
+            return (
+                f"LEADER_NEEDS cannot use the short name {name}" if is_short else f"the job {name} is unknown"
+            )
         parent_run = _last_run_before(parent, run)
         cause = parent_run and state.run_details(parent.key, parent_run.nonce).stop_cause
         if parent_run is None or cause != StopCause.DEPENDENCY or state.is_removed(parent):
-            return f"{name} {_describe_parent(state, parent, parent_run, run)}"
+            return f"{shown(name)} {_describe_parent(state, parent, parent_run, run)}"
         job, run = parent, parent_run
-    return f"{chain[-1]} had not started" if len(chain) > 1 else f"a job of LEADER_NEEDS {NO_SUCCESS}"
+    return f"{shown(chain[-1])} had not started" if len(chain) > 1 else f"a job of LEADER_NEEDS {NO_SUCCESS}"
 
 
 def _find_job(state: ClusterState, name: str, election: str) -> JobHistory | None:

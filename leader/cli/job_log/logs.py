@@ -18,7 +18,8 @@ from leader.api.job_control import (
     fetch_runs,
 )
 from leader.api.queries import AgentClientBase
-from leader.base.sanitize import is_valid_name, name_argument
+from leader.base.sanitize import is_valid_name
+from leader.cli.job_argument import NamedJob, name_job
 from leader.cli.job_log.reader import POLL_INTERVAL_S, OutputPiece, OutputUnavailableError, RunOutputReader
 from leader.cli.output import print_note
 from leader.display.logged_runs import describe_run
@@ -62,11 +63,10 @@ def show_last_failure(agent: AgentClientBase, name: str, election: str | None, *
         return
     jobs: Sequence[JobStatus] = ()
     with suppress(LeaderError):
-        jobs = _fetch_jobs(agent, name, output.election)
-    last = next(
-        (it.run for it in _recent_runs(name, jobs) if it.run.state not in NOT_STARTED_STATES), output.run
-    )
-    command = f"`leader job logs --run last {name_argument(name)}`"
+        jobs = _fetch_jobs(agent, output.job, output.election)
+    named = name_job(agent, name, jobs)
+    last = next((it.run for it in _recent_runs(jobs) if it.run.state not in NOT_STARTED_STATES), output.run)
+    command = f"`leader job logs --run last {named.argument}`"
     if not output.is_last_failure:
         print_note(f"a later run failed and left no output here: see {command}")
     elif last.id != output.run.id:
@@ -75,7 +75,7 @@ def show_last_failure(agent: AgentClientBase, name: str, election: str | None, *
     # The record does not say whether the guard has left out standard output.
     page, silence = OutputPage(OutputState.COMPLETE), "it printed nothing to standard error"
     summary = extent if output.text else _explain_silence(jobs, output.run.node, page, silence)
-    print_note(f"{describe_run(name, output.run)}; {summary}")
+    print_note(f"{describe_run(named.shown, output.run)}; {summary}")
     if output.text:
         print(output.text.removesuffix("\n"))
 
@@ -97,7 +97,8 @@ def show_run_output(
     if follow and as_json:
         raise UsageError("--json prints one document, so it cannot follow a run: leave out one of them")
     jobs = _fetch_jobs(agent, name, election)
-    selected = _select_run(agent, name, election, jobs, run_id)
+    named = name_job(agent, name, jobs)
+    selected = _select_run(agent, named, election, jobs, run_id)
     is_running = selected.run.state == RunState.RUNNING
     # A run on a node that is restarting is displayed as interrupted, so `follow` applies to any run.
     has_ended = selected.run.duration_ms is not None
@@ -109,12 +110,12 @@ def show_run_output(
         if as_json:
             _print_logged_json(selected, reader, explain)
         else:
-            _print_text(reader, prefix + describe_run(name, selected.run), explain)
+            _print_text(reader, prefix + describe_run(named.shown, selected.run), explain)
     except OutputUnavailableError as error:
-        _show_replicated_end(agent, selected, str(error), as_json=as_json)
+        _show_replicated_end(agent, named, selected, str(error), as_json=as_json)
         return
     if follow and is_running:
-        _print_result(agent, selected)
+        _print_result(agent, named, selected)
 
 
 def follow_run_output(agent: AgentClientBase, job: JobStatus, run: JobRunSummary) -> Iterator[OutputPiece]:
@@ -209,7 +210,7 @@ def _fetch_replicated_end(agent: AgentClientBase, selected: SelectedRun) -> JobO
 
 
 def _show_replicated_end(
-    agent: AgentClientBase, selected: SelectedRun, reason: str, *, as_json: bool
+    agent: AgentClientBase, named: NamedJob, selected: SelectedRun, reason: str, *, as_json: bool
 ) -> None:
     """Print the copy that every node has of a job's last failure, or else raise `Refused` with `reason`."""
     output = _fetch_replicated_end(agent, selected)
@@ -220,21 +221,21 @@ def _show_replicated_end(
         pieces = OutputPiece(0, note=note), OutputPiece(0, output.text)
         _print_json(selected, pieces, truncated=output.truncated, is_complete=False)
     else:
-        print_note(f"{describe_run(selected.job, selected.run)}; {note}")
+        print_note(f"{describe_run(named.shown, selected.run)}; {note}")
         print(output.text.removesuffix("\n"))
 
 
-def _print_result(agent: AgentClientBase, selected: SelectedRun) -> None:
+def _print_result(agent: AgentClientBase, named: NamedJob, selected: SelectedRun) -> None:
     """Say how a followed run has ended. Its result may arrive a moment after its output."""
     with suppress(LeaderError):
         for _ in range(RESULT_POLLS):
-            runs = _recent_runs(selected.job, _fetch_jobs(agent, selected.job, selected.election))
+            runs = _recent_runs(_fetch_jobs(agent, selected.job, selected.election))
             run = next((it.run for it in runs if it.run.id == selected.run.id), selected.run)
             if run.state != RunState.RUNNING:
-                print_note(describe_run(selected.job, run))
+                print_note(describe_run(named.shown, run))
                 return
             time.sleep(POLL_INTERVAL_S)
-    print_note(f"the output has ended; for the result, see `leader job runs {name_argument(selected.job)}`")
+    print_note(f"the output has ended; for the result, see `leader job runs {named.argument}`")
 
 
 def _explain_silence(
@@ -261,7 +262,7 @@ def _fetch_jobs(agent: AgentClientBase, name: str, election: str | None) -> list
         return []
     if election not in (None, *(elections := [job.election for job in jobs])):
         raise UsageError(f"election {election} has no job {name}: it is in {', '.join(elections)}")
-    return [job for job in jobs if job.job == name and election in (None, job.election)]
+    return [job for job in jobs if election in (None, job.election)]
 
 
 def _has_run_without_stored_failure(agent: AgentClientBase, name: str, election: str | None) -> bool:
@@ -270,36 +271,40 @@ def _has_run_without_stored_failure(agent: AgentClientBase, name: str, election:
     return has_run and not any(job.has_output for job in jobs)
 
 
-def _recent_runs(name: str, jobs: Sequence[JobStatus]) -> list[SelectedRun]:
+def _recent_runs(jobs: Sequence[JobStatus]) -> list[SelectedRun]:
     """Return the runs in the histories. Those are in the order of their starts even after a wrong clock."""
     by_last_run = sorted((job for job in jobs if job.runs), key=lambda job: -job.runs[0].started_ms)
-    return [SelectedRun(name, job.election, run) for job in by_last_run for run in job.runs]
+    return [SelectedRun(job.job, job.election, run) for job in by_last_run for run in job.runs]
 
 
 def _select_run(
-    agent: AgentClientBase, name: str, election: str | None, jobs: Sequence[JobStatus], run_id: str | None
+    agent: AgentClientBase,
+    named: NamedJob,
+    election: str | None,
+    jobs: Sequence[JobStatus],
+    run_id: str | None,
 ) -> SelectedRun:
-    listing = f"`leader job runs {name_argument(name)}`"
+    listing = f"`leader job runs {named.argument}`"
 
     def logged_runs(**filters: object) -> list[SelectedRun]:
-        runs = fetch_runs(agent, name, election=election, **filters).runs
-        return [SelectedRun(name, run.election, run) for run in runs]
+        runs = fetch_runs(agent, named.exact, election=election, **filters).runs
+        return [SelectedRun(named.exact, run.election, run) for run in runs]
 
-    recent = _recent_runs(name, jobs)
+    recent = _recent_runs(jobs)
     if run_id is None or run_id == LAST_RUN:
         started = [it for it in recent or logged_runs() if it.run.state not in NOT_STARTED_STATES]
         running = [it for it in started if it.run.state == RunState.RUNNING and run_id is None]
         if not started:
-            raise Refused(f"no start of {name} is recorded: see {listing}")
+            raise Refused(f"no start of {named.shown} is recorded: see {listing}")
         return (running or started)[0]
     found = [it for it in recent if matches_run_id(it.run.id, run_id)]
     found = found or (logged_runs(id=run_id) if is_valid_name(run_id) else [])
     if not found:
-        raise UsageError(f"{name} has no run {run_id!r}: use last, or an ID from {listing}")
+        raise UsageError(f"{named.shown} has no run {run_id!r}: use last, or an ID from {listing}")
     if len({it.run.id for it in found}) > 1:
         raise UsageError(
-            f"{run_id} fits several runs of {name}, such as {found[0].run.id}: give more of the ID"
+            f"{run_id} fits several runs of {named.shown}, such as {found[0].run.id}: give more of the ID"
         )
     if (state := found[0].run.state) in NOT_STARTED_STATES:
-        raise Refused(f"run {run_id} of {name} did not start ({state}), so it has no output")
+        raise Refused(f"run {run_id} of {named.shown} did not start ({state}), so it has no output")
     return found[0]

@@ -9,6 +9,7 @@ from leader.api.job_control import UnknownJobError, fetch_annotations, fetch_job
 from leader.api.queries import AgentClientBase, ReadOnlyAgentClient
 from leader.base.durations import SECOND_MS
 from leader.base.sanitize import looks_generated
+from leader.cli.job_argument import name_job, require_job_name
 from leader.cli.job_log.period import parse_period
 from leader.cli.output import print_note, show, show_json
 from leader.display.logged_runs import listing_notes, log_start_ms, logged_run_table
@@ -51,13 +52,6 @@ def main(arguments: list[str]) -> int | None:
     agent = ReadOnlyAgentClient(values.get("--socket") or None, timeout_s)
     show_runs(agent, name and require_job_name(name), filters, limit, as_json="--json" in values)
     return 0
-
-
-def require_job_name(name: str) -> str:
-    """Return the argument of a `leader job` command, or raise `UsageError` if no route can take it."""
-    if not name or "/" in name:
-        raise UsageError(f"there is no job {name!r}: see `leader jobs`")
-    return name
 
 
 def parse_limit(text: str) -> int:
@@ -128,5 +122,5 @@ def _untracked_job_note(agent: AgentClientBase, job: str) -> str:
     with suppress(UnknownJobError):
         jobs = fetch_job_status(agent, job).jobs if job else ()
         if is_untracked([line for status in jobs for line in status.lines]):
-            return describe_untracked(job, "its runs are not recorded")
+            return describe_untracked(name_job(agent, job, jobs).shown, "its runs are not recorded")
     return ""

@@ -204,7 +204,8 @@ class LateRunPlanner:
             blocker = blocking_run(run.tick_ms, run.deadline_ms, others, clock.wall_ms())
             if blocker is not None:
                 state = "is running" if blocker.started_ms else "starts first"
-                plan.order_obstacles[run.key] = f"{blocker.job} was due before it, and {state}"
+                name = self._cluster.job_names().shown(blocker.job)
+                plan.order_obstacles[run.key] = f"{name} was due before it, and {state}"
             plan.doubts[run.key] = self._doubt(run)
             # A run in doubt counts too, because the reports that end the doubt may be under way.
             stage = _RunStage(run.key, run.tick_ms, is_ready=not plan.doubts[run.key])

@@ -12,7 +12,6 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_MS, MINUTE_NS, SECOND_N
 from leader.base.fault_log import FaultLog
 from leader.base.logs import log
 from leader.base.paths import CATCH_UP_SUFFIX
-from leader.base.sanitize import name_argument
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices
 from leader.base.steps import Steps
 from leader.config.model import Config
@@ -246,11 +245,12 @@ class CatchUpService:
             return ""
         absent = [node for node in nodes if node not in self._cluster.alive()]
         condition = f", so {', '.join(absent)} must come back first" if absent else ""
+        names = self._cluster.job_names().for_alerts()
         # The wait may never end: a forgotten node stays away, and a new one cannot report on earlier runs.
         return (
             "the Redis servers have lost data or the quorum was changed, "
             f"and {', '.join(nodes)} may have started it{condition}; "
-            f"to start it anyway, use leader job run {name_argument(run.key[0])}"
+            f"to start it anyway, use leader job run {names.argument(run.key[0])}"
         )
 
     def _rerun_obstacle(self, run: MissedRun, interrupted: JobHistoryEntry) -> str:

@@ -25,7 +25,7 @@ from leader.jobs.crontab.container.scheduler_file import (
     explain_ignored_scheduler,
     find_scheduler_crontab,
 )
-from leader.jobs.crontab.crontab_file import load_crontab, read_crontab
+from leader.jobs.crontab.crontab_file import list_crontabs, load_crontab, read_crontab
 from leader.jobs.crontab.dialects import CronDialect
 from leader.jobs.crontab.host import local_host
 from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines, schedule_text
@@ -33,6 +33,7 @@ from leader.jobs.crontab.parser import CronHostEnvironment, CrontabLine, ParsedC
 from leader.jobs.crontab.short_commands import ShortCommands, short_commands
 from leader.jobs.crontab.syntax import CronEntry
 from leader.model.inventory import GuardedCrontabLine
+from leader.model.job_names import short_forms
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 from leader.model.runs import JobKey, find_parent_key
 from leader.model.schedule import UTC, TimeZone
@@ -179,6 +180,16 @@ def read_children(report: JobStatusReport, parents: set[JobKey]) -> list[str]:
     for key in found:
         found += sorted(children.pop(key, ()))
     return list(dict.fromkeys(key[0] for key in found if key in jobs and not jobs[key].disabled))
+
+
+def find_local_jobs(typed: str, agent_socket: str) -> set[str]:
+    """Return the exact names of all jobs in the readable crontabs that a typed name could mean."""
+    host, found = _host(agent_socket), set()
+    for file in list_crontabs(host, host.cron.spools, lambda _directory: None):
+        with contextlib.suppress(Refused):
+            lines = (local.guard for local in read_guarded_lines(file, UTC, agent_socket))
+            found |= {line.job for line in lines if typed == line.job or typed in short_forms(line)}
+    return found
 
 
 def has_own_launcher(user: str) -> bool:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from leader.base.capacity import MAX_JOBS
 from leader.jobs.history.disables import DisabledJobs
 from leader.jobs.history.records import record_key
+from leader.model.job_names import EXACT_NAMES, JobNames
 from leader.model.job_status import JobStatus
 from leader.model.runs import JobKey
 
@@ -21,21 +22,24 @@ RunKey = tuple[JobKey, str]
 """A job and a run ID. Clients choose the ID, so it identifies no run by itself."""
 
 
-def require_own_jobs(jobs: Iterable[JobStatus], user: str) -> None:
+def require_own_jobs(jobs: Iterable[JobStatus], user: str, names: JobNames = EXACT_NAMES) -> None:
     """Raise `PermissionError` unless each job has scanned lines, and all of them are the user's."""
     for job in jobs:
+        name = names.shown(job.job)
         if not job.lines:
-            raise owner_denial(user, f"{job.job} has no crontab line in election {job.election}")
+            raise owner_denial(user, f"{name} has no crontab line in election {job.election}")
         if other := next((line for line in job.lines if line.user != user), None):
-            raise owner_denial(user, f"{job.job} has a line of {other.user}, at {other.file}:{other.number}")
+            raise owner_denial(user, f"{name} has a line of {other.user}, at {other.file}:{other.number}")
 
 
-def require_own_disable(disabled: DisabledJobs, key: JobKey, user: str, now_ms: int) -> None:
+def require_own_disable(
+    disabled: DisabledJobs, key: JobKey, user: str, now_ms: int, names: JobNames = EXACT_NAMES
+) -> None:
     """Raise `PermissionError` if writing the job's record could end or replace another user's disable."""
     # The switch comes first: ending the user's own disable would also exempt the job from it.
     disable = disabled.switch_for(key, now_ms) or disabled.disable_of(key, now_ms)
     if disable and disable.user != user:
-        raise owner_denial(user, f"{key[0]} was disabled by {disable.user}")
+        raise owner_denial(user, f"{names.shown(key[0])} was disabled by {disable.user}")
     record = disabled.table.records.get(record_key(key))
     if not (record and record.is_pinned) and disabled.table.pinned_count >= MAX_OWNER_DISABLES:
         raise owner_denial(user, f"{MAX_OWNER_DISABLES} jobs already have a disable")

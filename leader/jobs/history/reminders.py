@@ -4,16 +4,16 @@ from leader.base.durations import DAY_MS
 from leader.base.plurals import list_names, names_are
 from leader.base.sanitize import name_argument
 from leader.base.steps import Steps
-from leader.jobs.history.crontab_jobs import CrontabJobs
 from leader.jobs.history.removed_jobs import RemovedJobs
 from leader.jobs.history.store import JobHistoryStore
 from leader.model.job_history import JobHistory
+from leader.model.job_names import EXACT_NAMES, JobNames
 from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord
 from leader.model.mutes import format_remaining
 
 
 def describe_inactive_jobs(
-    history: JobHistoryStore, removed_jobs: RemovedJobs, now_ms: int
+    history: JobHistoryStore, removed_jobs: RemovedJobs, now_ms: int, names: JobNames = EXACT_NAMES
 ) -> Steps[list[str]]:
     """Describe `disable --all`, the disables without an end, and the named jobs removed within a day."""
     disabled, exempt, removed = set(), set(), set()
@@ -22,9 +22,9 @@ def describe_inactive_jobs(
         job, _, election = name.partition(":")
         if switch and (disable is None or disable.is_for_all_jobs):
             if history.disabled_jobs.is_exempt(name, switch):
-                exempt.add(job)
+                exempt.add(names.shown(job))
         elif disable and disable.until_ms is None and (job, election) not in removed_jobs:
-            disabled.add(job)
+            disabled.add(names.shown(job))
         yield
     for key in removed_jobs.recorded_keys():
         at_ms = removed_jobs.named_removal_ms(key)
@@ -33,7 +33,8 @@ def describe_inactive_jobs(
         yield
     if removed:  # a job that has moved to another election is removed only from its old one
         removed -= {job for job, _ in history.crontabs.job_keys()}
-    sentences = [_describe_switch(switch, sorted(exempt), history.crontabs, now_ms)] if switch else []
+    asking = names.all_shown(history.crontabs.is_leader_jobs()) if switch else []
+    sentences = [_describe_switch(switch, sorted(exempt), asking, now_ms)] if switch else []
     if disabled:
         sentences.append(f"{names_are(sorted(disabled))} disabled until {_command('enable', disabled)}")
     if removed:
@@ -47,10 +48,10 @@ def _command(action: str, jobs: set[str]) -> str:
     return f"`leader job {action} {name_argument(*jobs) if len(jobs) == 1 else 'NAME'}`"
 
 
-def _describe_switch(switch: JobDisableRecord, exempt: list[str], crontabs: CrontabJobs, now_ms: int) -> str:
+def _describe_switch(switch: JobDisableRecord, exempt: list[str], asking: list[str], now_ms: int) -> str:
     exceptions = [list_names(exempt)] if exempt else []
-    if is_leader_jobs := crontabs.is_leader_jobs():
-        exceptions.append(f"the is-leader lines that only ask ({list_names(is_leader_jobs)})")
+    if asking:
+        exceptions.append(f"the is-leader lines that only ask ({list_names(asking)})")
     jobs = f"all jobs except {' and '.join(exceptions)}" if exceptions else "all jobs"
     period = "until `leader job enable --all`"
     if switch.until_ms is not None:

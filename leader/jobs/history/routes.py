@@ -10,7 +10,7 @@ from difflib import SequenceMatcher
 from functools import partial
 
 from leader.base.durations import MAX_PAUSE_MS
-from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.base.sanitize import MAX_NAME_LENGTH, looks_generated
 from leader.base.snapshot import JobView
 from leader.base.steps import Steps, collect
 from leader.http_server.http import (
@@ -32,6 +32,7 @@ from leader.model.job_status import MAX_REASON_CHARS, JobStatus
 from leader.model.node_groups import NODE_GROUPS_QUERY, with_node_groups
 
 MAX_MATCHES, MAX_SIMILAR_NAMES, MIN_SIMILARITY = 5, 3, 0.6
+MAX_CANDIDATES = 10
 JobAction = Callable[
     [JobManagementService, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
 ]
@@ -77,31 +78,34 @@ class JobListRoutes:
     def _one_job(self, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with one job and its recent runs."""
 
-        def compute() -> Steps[HttpResponse]:
-            found = yield from self._views(job)
+        def compute(exact: str) -> Steps[HttpResponse]:
+            found = yield from self._views(exact)
             if not found:
                 return error_response(404, f"no run of job {job!r} is known: see /v1/jobs")
             return json_response(200, found[0])
 
         async def produce() -> HttpResponse:
-            await self._refresh_runs(job)
-            return await respond_in_slices(request, compute())
+            names = self._service().names()
+            if candidates := names.candidates(job):
+                return _ambiguous_job(job, candidates)
+            await self._refresh_runs(exact := names.resolve(job))
+            return await respond_in_slices(request, compute(exact))
 
         return deferred(produce)
 
     def _job_status(self, request: HttpRequest, job: str = "") -> HttpResponse:
         """Respond with the status of all jobs or, if `job` is given, the status and runs of that job."""
 
-        def compute() -> Steps[HttpResponse]:
-            report = yield from self._service().report(job)
+        def compute(exact: str) -> Steps[HttpResponse]:
+            report = yield from self._service().report(exact)
             if job and not report.jobs:
                 return (yield from _no_such_job(self._service(), job))
             content = (yield from with_node_groups(report)) if request.query == NODE_GROUPS_QUERY else report
             return (yield from json_response_in_steps(content))
 
         async def produce() -> HttpResponse:
-            await self._service().wait_synced(job)
-            return await respond_in_slices(request, compute())
+            exact = await resolve_job(self._service(), job)
+            return await respond_in_slices(request, compute(exact)) if isinstance(exact, str) else exact
 
         return deferred(produce)
 
@@ -154,37 +158,56 @@ class JobControlRoutes:
 
 
 async def _execute(
-    service: JobManagementService, action: JobAction, name: str, request: HttpRequest, peer: PeerCredentials
+    service: JobManagementService, action: JobAction, typed: str, request: HttpRequest, peer: PeerCredentials
 ) -> HttpResponse:
-    """Apply an operator's action, such as disabling, to the job called `name`.
+    """Apply an operator's action, such as disabling, to the job with the `typed` name.
 
     Several elections can have a job of that name. All are affected unless the request body picks one.
     """
     body = JsonRequestBody(request.body)
     election = body.name("election", "") if body.has("election") else None
-    await service.wait_synced(name)
+    name = await resolve_job(service, typed)
+    if not isinstance(name, str):
+        return name
     jobs = service.jobs_named(name)
     if not jobs:
         return await respond_in_slices(request, _no_such_job(service, name))
     if selected := [job for job in jobs if election in (None, job.election)]:
         return json_response(200, await action(service, selected, body, peer))
     elections = ", ".join(job.election for job in jobs)
-    message = f"election {election} has no job {name}: it is in {elections}"
+    message = f"election {election} has no job {service.names().shown(name)}: it is in {elections}"
     return json_response(404, {"error": message, "matches": []})
 
 
-async def check_job(service: JobManagementService, request: HttpRequest, name: str) -> HttpResponse | None:
-    """Return the 404 response if neither a crontab nor a history has a job of this name."""
-    await service.wait_synced(name)
-    if service.jobs_named(name):
-        return None
-    return await respond_in_slices(request, _no_such_job(service, name))
+async def resolve_job(service: JobManagementService, typed: str) -> str | HttpResponse:
+    """Return the exact name for a short one, any other name unchanged, or a 404 if it is ambiguous."""
+    await service.wait_synced(typed)
+    names = service.names()
+    candidates = names.candidates(typed)
+    return _ambiguous_job(typed, candidates) if candidates else names.resolve(typed)
+
+
+async def find_job(service: JobManagementService, request: HttpRequest, typed: str) -> str | HttpResponse:
+    """Return the exact name of a job that a crontab or a history has, or else the 404 response."""
+    name = await resolve_job(service, typed)
+    if isinstance(name, str) and not service.jobs_named(name):
+        return await respond_in_slices(request, _no_such_job(service, name))
+    return name
+
+
+def _ambiguous_job(typed: str, candidates: Sequence[str]) -> HttpResponse:
+    matches = candidates[:MAX_CANDIDATES]
+    more = f" and {len(candidates) - len(matches)} more in leader jobs" if candidates != matches else ""
+    message = f"the name {typed} is ambiguous: choose from {', '.join(matches)}{more}"
+    return json_response(404, {"error": message, "matches": matches})
 
 
 def _no_such_job(service: JobManagementService, name: str) -> Steps[HttpResponse]:
     """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
     name = name[: MAX_NAME_LENGTH + 1]
-    names = sorted({job.job for job in (yield from service.report()).jobs})
+    names = service.names().all_shown(job.job for job in (yield from service.report()).jobs)
+    # A generated name changes with each edit of its line, so its program is the best hint.
+    wanted = name.rpartition("-")[0] if looks_generated(name) else name.partition("@")[0]
     matcher = SequenceMatcher(b=name)
 
     def score(other: str) -> tuple[float, str] | None:
@@ -194,7 +217,7 @@ def _no_such_job(service: JobManagementService, name: str) -> Steps[HttpResponse
 
     scores = yield from collect(score, names)
     similar = [other for _, other in sorted(scores, reverse=True)[:MAX_SIMILAR_NAMES]]
-    containing = [other for other in names if name.lower() in other.lower()]
+    containing = [other for other in names if wanted and wanted.lower() in other.lower()]
     matches = list(dict.fromkeys(containing + similar))[:MAX_MATCHES]
     advice = f"did you mean {', '.join(matches)}?" if matches else "see leader jobs"
     return json_response(404, {"error": f"there is no job {name!r}: {advice}", "matches": matches})

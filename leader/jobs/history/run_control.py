@@ -22,6 +22,7 @@ from leader.jobs.history.records import record_key
 from leader.jobs.history.store import JobHistoryStore
 from leader.model.gap import STOP_EVENT
 from leader.model.job_history import MAX_RUNNING_RUNS, JobHistoryEntry
+from leader.model.job_names import EXACT_NAMES, JobNames
 from leader.model.job_status import JobRunNotes, JobWaits
 from leader.model.run_details import RunDetails
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
@@ -192,16 +193,16 @@ class JobRunControl:
             stop_causes={run.nonce: run.stop_cause for run in runs if run.stop_cause},
         )
 
-    def waits(self, key: JobKey) -> JobWaits | None:
+    def waits(self, key: JobKey, names: JobNames = EXACT_NAMES) -> JobWaits | None:
         """Return a job's waiting runs and cancelled waits, or None if it has neither."""
         with self._faults.contain(key[0]):
-            return self._find_waits(key)
+            return self._find_waits(key, names)
         return None
 
-    def _find_waits(self, key: JobKey) -> JobWaits | None:
+    def _find_waits(self, key: JobKey, names: JobNames) -> JobWaits | None:
         job = self._history.get(key)
         tickets = (self._history.tickets.get(key, run) for run in job.running)
-        waiting_for = {ticket.nonce: describe_awaited(job, ticket) for ticket in tickets if ticket.is_waiting}
+        waiting_for = {each.nonce: describe_awaited(job, each, names) for each in tickets if each.is_waiting}
         recent = enumerate([run for run in job.runs if run.state != RunState.TAKEN][:MAX_STORED_RUNS])
         cancelled = tuple(
             index for index, run in recent if run.code == CANCELLED_WAIT_CODE and run.is_cancelled

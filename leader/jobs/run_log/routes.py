@@ -4,10 +4,12 @@ Output is read with a POST, which neither TCP clients nor web pages may send.
 """
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from urllib.parse import parse_qsl
 
 from leader.base import clock
+from leader.base.sanitize import is_job_reference, is_valid_name
 from leader.base.validators import parse_unsigned
 from leader.http_server.http import (
     HttpRequest,
@@ -40,17 +42,17 @@ QUERY_PARAMETERS = ("election", "id", "since_ms", "until_ms", "failed", "limit",
 class RunLogRoutes:
     """The routes of the run log. The service is looked up for each request.
 
-    `check_job` returns the 404 response for a name that neither a crontab nor a history has, or else None.
+    `find_job` returns the exact name of a job that a crontab or a history has, or else the 404 response.
     """
 
     def __init__(
         self,
         service: Callable[[], RunLogService],
-        check_job: Callable[[HttpRequest, str], Awaitable[HttpResponse | None]],
+        find_job: Callable[[HttpRequest, str], Awaitable[str | HttpResponse]],
         permissions: ApiPermissions,
     ) -> None:
         self._service = service
-        self._check_job = check_job
+        self._find_job = find_job
         self._permissions = permissions
 
     def register(self, routes: FeatureRoutes) -> None:
@@ -81,21 +83,30 @@ class RunLogRoutes:
         """Delete a job's output. A mistyped name gets 404, or its user would think the output gone."""
         service, body = self._service(), JsonRequestBody(request.body)
         election = body.name("election", "") if body.has("election") else ""
-        if not await service.has_run(validate_name(job, "job"), election):
-            if not_found := await self._check_job(request, job):
-                return not_found
-            if election:
-                message = f"no run of {job} is known in election {election}"
-                return json_response(404, {"error": message, "matches": []})
-        return json_response(200, await service.deleter.delete(job, election, peer))
+        exact = await self._resolve(request, job, partial(service.has_run, election=election))
+        if not isinstance(exact, str):
+            return exact
+        if election and not await service.has_run(exact, election):
+            message = f"no run of {job} is known in election {election}"
+            return json_response(404, {"error": message, "matches": []})
+        return json_response(200, await service.deleter.delete(exact, election, peer))
+
+    async def _resolve(
+        self, request: HttpRequest, job: str, is_logged: Callable[[str], Awaitable[bool]]
+    ) -> str | HttpResponse:
+        """Return a job's exact name, or the 404 response. The log also has jobs that no list shows."""
+        found = await self._find_job(request, job if is_job_reference(job) else validate_name(job, "job"))
+        if not isinstance(found, str) and is_valid_name(job) and await is_logged(job):
+            return job
+        return found
 
     async def _list(self, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with the runs that match the query string."""
-        service = self._service()
-        listing = await service.list_runs(_parse_query(job, request.query))
-        may_be_unknown = job and not listing.runs and not await service.has_job(job)
-        if may_be_unknown and (not_found := await self._check_job(request, job)):
-            return not_found
+        service, query = self._service(), _parse_query(request.query)
+        exact = job and await self._resolve(request, job, service.has_job)
+        if not isinstance(exact, str):
+            return exact
+        listing = await service.list_runs(replace(query, job=exact))
         return await respond_in_slices(request, json_response_in_steps(listing))
 
     async def _read(self, user: str, request: HttpRequest, job: str) -> HttpResponse:
@@ -158,7 +169,7 @@ def _parse_attempt(body: JsonRequestBody) -> int:
     raise BadRequestError("attempts are counted from 1")
 
 
-def _parse_query(job: str, query: str) -> RunQuery:
+def _parse_query(query: str) -> RunQuery:
     values = dict(parse_qsl(query, keep_blank_values=True))
     if unknown := sorted(values.keys() - QUERY_PARAMETERS):
         raise BadRequestError(f"there is no parameter {unknown[0]!r}: use {', '.join(QUERY_PARAMETERS)}")
@@ -171,7 +182,6 @@ def _parse_query(job: str, query: str) -> RunQuery:
 
     election, run_id, cursor = (values.get(name, "") for name in ("election", "id", "cursor"))
     return RunQuery(
-        job=job and validate_name(job, "job"),
         election=election and validate_name(election, "election"),
         run_id=run_id and validate_name(run_id, "run"),
         since_ms=number("since_ms", 0, clock.MAX_WALL_MS),
