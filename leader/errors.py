@@ -122,6 +122,23 @@ def describe_resource_error(error: OSError) -> str:
     )
 
 
+def describe_error(error: BaseException, known_path: object = "") -> str:
+    """Return the cause of an error in the system's words, such as "/etc/x: Permission denied".
+
+    Use it in place of `str(error)`, which is Python's text: "[Errno 13] Permission denied: '/etc/x'". The
+    file is left out if it is `known_path`, which the caller's sentence already has. Any error other than
+    the system's or leader's comes from data that could not be parsed or passed on.
+    """
+    if isinstance(error, LeaderError):
+        return str(error)
+    if not isinstance(error, OSError):
+        return "invalid content"
+    if not error.strerror:  # leader's own text, or a timeout
+        return str(error) or ("timed out" if isinstance(error, TimeoutError) else "the connection was lost")
+    file = error.filename.decode(errors="replace") if isinstance(error.filename, bytes) else error.filename
+    return f"{file}: {error.strerror}" if file and str(file) != str(known_path) else error.strerror
+
+
 def is_disk_unwritable(error: BaseException | None) -> bool:
     """Return whether the error says that a file system is full or read-only."""
     return isinstance(error, OSError) and error.errno in UNWRITABLE_DISK_ERRNOS

@@ -1,4 +1,4 @@
-"""The one-line output of `leader health` for monitoring systems, as a pure function of the read model.
+"""The one-line output of `leader health` and `/health`, as a pure function of the read model.
 
 It follows the Monitoring Plugins convention: OK, WARNING, CRITICAL and UNKNOWN are 0 to 3, and `|` is
 followed by `label=value[unit];warn;crit;min;max`. A standby node that leads nothing is healthy.
@@ -6,23 +6,33 @@ followed by `label=value[unit];warn;crit;min;max`. A standby node that leads not
 Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performance data".
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from leader.base.plurals import MAX_LISTED_NAMES, format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
-from leader.display.verdict import verdict_sentences
+from leader.display.formatting import has_only_default
+from leader.display.short_names import ShortNames
+from leader.display.verdict import VerdictMessage, command_note, verdict_messages
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
+
+MAX_TEXT_CHARS = 200
+"""The limit before the performance data. The text must fit into a text message or a cell of a dashboard."""
+REMINDERS_OMITTED = "reminders: leader status"
 
 
 def evaluate_health(verdict: Verdict, *, is_terminal: bool = False) -> tuple[NagiosCheckSeverity, str]:
     """Return the overall severity and the line to print for the monitoring system."""
     # A check must give a result. If it has waited in vain, it reports what the agent knows so far.
     verdict = replace(verdict, is_pending=False)
-    summary = "; ".join(
-        filter(None, (*verdict_sentences(verdict, is_terminal=is_terminal), verdict.reminders))
-    )
-    return verdict.severity, format_plugin_output(verdict.severity, summary, _performance_data(verdict.view))
+    severity, room = verdict.severity, _room_for_summary(verdict.severity)
+    summarize = _healthy_summaries if severity is NagiosCheckSeverity.OK else _problem_summaries
+    summary = ""
+    for parts in summarize(verdict, is_terminal=is_terminal):
+        if len(summary := "; ".join(filter(None, parts))) <= room:
+            break
+    return severity, format_plugin_output(severity, summary, _performance_data(verdict.view))
 
 
 def format_plugin_output(severity: NagiosCheckSeverity, summary: str, performance: Iterable[str] = ()) -> str:
@@ -30,8 +40,81 @@ def format_plugin_output(severity: NagiosCheckSeverity, summary: str, performanc
 
     Any `|` in `summary` becomes `/`, because Nagios reads the text after `|` as performance data.
     """
-    text = f"LEADER {severity.name} - {printable(summary).replace('|', '/')}"
+    text = _prefix(severity) + _cut(printable(summary).replace("|", "/"), _room_for_summary(severity))
     return " ".join([text, "|", *performance]) if performance else text
+
+
+def _prefix(severity: NagiosCheckSeverity) -> str:
+    return f"LEADER {severity.name} - "
+
+
+def _room_for_summary(severity: NagiosCheckSeverity) -> int:
+    return MAX_TEXT_CHARS - len(_prefix(severity) + " ")  # a space precedes the bar
+
+
+def _cut(text: str, max_chars: int) -> str:
+    return text if len(text) <= max_chars else f"{text[: max_chars - len('...')].rstrip()}..."
+
+
+def _healthy_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Sequence[str]]:
+    """Yield the parts of ever shorter summaries. A reminder matters more than the leaders' names."""
+    view = verdict.view
+    names_election = not (is_terminal and has_only_default(view.elections))
+    led = [
+        printable(f"{entry.election}: " if names_election else "")
+        + printable(f"{'this node' if entry.leader == view.node else entry.leader} leads")
+        for entry in view.elections
+        if entry.leader
+    ]
+    more = [f"{len(led) - MAX_LISTED_NAMES} more elections"] if len(led) > MAX_LISTED_NAMES else []
+    parts = [*led[:MAX_LISTED_NAMES], *more, printable(view.verdict), verdict.reminders]
+    if not is_terminal:
+        yield parts
+    yield list(map(ShortNames.of(view).in_text, parts))
+    yield f"{format_count(len(led), 'election')} with a leader", printable(view.verdict), verdict.reminders
+    yield [verdict.reminders]
+
+
+def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Sequence[str]]:
+    """Yield the parts of ever shorter summaries. The worst problem is first; omitted ones are counted.
+
+    Advice goes before any problem does, except that of the worst one. The last summary always fits.
+    """
+    view, reminders = verdict.view, verdict.reminders
+    if not is_terminal:
+        # A monitoring system may search for one job or server, so the problems are not folded if they fit.
+        yield [*(_with_advice(each, each.text) for each in verdict_messages(verdict, fold=False)), reminders]
+    messages = verdict_messages(verdict)
+    texts = [each.terminal_text(view) if is_terminal else each.text for each in messages]
+    shorten = ShortNames.of(view).in_text
+    advised = [_with_advice(message, text) for message, text in zip(messages, texts, strict=True)]
+    if not is_terminal:
+        yield [*advised, reminders]
+    texts, advised = list(map(shorten, texts)), list(map(shorten, advised))
+    yield [*advised, reminders]
+    yield [advised[0], *texts[1:], reminders]
+    reminder = REMINDERS_OMITTED if reminders else ""
+    listed = [text for message, text in zip(messages, texts, strict=True) if message.problem]
+    for count in range(len(listed), 0, -1):
+        rest = _count_omitted(verdict, count)
+        for first in (advised[0], listed[0]):
+            yield [first, *listed[1:count], rest, reminders]
+            yield [first, *listed[1:count], rest, reminder]
+    end = "".join(f"; {part}" for part in (_count_omitted(verdict, 1), reminder) if part)
+    yield [_cut(listed[0], _room_for_summary(verdict.severity) - len(end)) + end]
+
+
+def _count_omitted(verdict: Verdict, listed: int) -> str:
+    omitted = len(verdict.folded_problems) - listed
+    return f"and {format_count(omitted, 'more problem')}" if omitted else ""
+
+
+def _with_advice(message: VerdictMessage, text: str) -> str:
+    """Append a problem's own advice or command. A general remedy would take the room of another problem."""
+    if (problem := message.problem) is None:
+        return text
+    advice = "" if problem.without_remedy() is problem else f"; {problem.advice}"
+    return text + printable(advice) + command_note(problem)
 
 
 def _performance_data(agent: ClusterStatusView) -> list[str]:

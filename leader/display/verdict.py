@@ -20,10 +20,10 @@ from leader.display.formatting import (
     short_duration,
 )
 from leader.display.local_time import with_local_times
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
-from leader.problems.remedies import remedy_of
 from leader.problems.verdict import NagiosCheckSeverity, Verdict, severity_of
 
 SEVERITY_COLOURS = {
@@ -38,7 +38,7 @@ SLOW_RUN_LIMIT = r"(: still .+ after )((?:\d{1,4}(?:ms|[dhms]))+)"
 
 
 class VerdictMessage(NamedTuple):
-    """One printable sentence of a verdict, and the command that shows more."""
+    """One printable sentence of a verdict, and its remedy."""
 
     severity: NagiosCheckSeverity
     text: str
@@ -57,8 +57,8 @@ class VerdictMessage(NamedTuple):
         return f"bold {colour}" if self.problem and not self.problem.properties.is_past else colour
 
     def terminal_text(self, view: ClusterStatusView) -> str:
-        """Return the sentence with local times, and without the name of the only election."""
-        text = with_local_times(self.text)
+        """Return the sentence with local times and short node names, and without the only election."""
+        text = ShortNames.of(view).in_text(with_local_times(self.text))
         if self.problem and self.problem.kind == ProblemKind.NO_LEADER and has_only_default(view.elections):
             return text.replace(f" {DEFAULT_ELECTION}", "", 1)
         return text
@@ -78,9 +78,9 @@ def verdict_messages(
         listed = problems[:max_per_kind]
         for problem in listed:
             command = "" if problem.properties.shows_command else printable(problem.command)
-            text = describe_problem(problem, verdict.report.now_ms)
+            text = _describe_fault(problem.without_remedy(), verdict.report.now_ms)
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
-            remedy = printable(remedy_of(problem))
+            remedy = printable(problem.remedy)
             messages.append(VerdictMessage(severity_of(problem), text, command, problem, details, remedy))
         if more := len(problems) - len(listed):
             is_failure = kind == ProblemKind.FAILED
@@ -92,40 +92,53 @@ def verdict_messages(
 
 
 def _server_faults(verdict: Verdict) -> tuple[str, ...]:
-    return tuple(printable(each.message) for each in verdict.problems if each.kind == ProblemKind.SERVER_DOWN)
+    servers = (each for each in verdict.problems if each.kind == ProblemKind.SERVER_DOWN)
+    return tuple(printable(each.without_remedy().message) for each in servers)
 
 
-def verdict_lines(
-    verdict: Verdict, *, with_commands: bool = False, with_details: bool = True
-) -> Iterator[StyledText]:
+def verdict_lines(verdict: Verdict) -> Iterator[StyledText]:
     """Yield the first lines of a command's output: the headline, the problems and any reminders."""
     yield StyledText(verdict.headline, f"bold {SEVERITY_COLOURS[verdict.severity]}".rstrip())
+    names = ShortNames.of(verdict.view)
+    advised_kinds = set()
     for message in verdict_messages(verdict):
-        if message.problem is None:
-            yield StyledText(f"  {message.text}", NOTE_STYLE)
-            continue
-        yield StyledText(f"- {message.terminal_text(verdict.view)}", message.style, f"- {message.text}")
-        if with_details:
-            yield from (StyledText(f"  {detail}") for detail in message.details)
-        # Only the doctor shows commands, and it has already run the checks of these two.
-        if with_commands and message.command not in ("", "leader doctor", "leader status"):
-            yield StyledText(f"      do:  {message.command}")
+        yield from message_lines(message, verdict.view)
+        # The remedies of one kind differ mostly in a name, and would push the tables off the screen.
+        if message.problem and message.problem.key[0] not in advised_kinds:
+            advised_kinds.add(message.problem.key[0])
+            yield names.in_cell(StyledText(f"  do: {message.remedy}"))
     if verdict.reminders:
         yield cell(verdict.reminders, NOTE_STYLE)
 
 
+def message_lines(message: VerdictMessage, view: ClusterStatusView) -> Iterator[StyledText]:
+    """Yield a message as a list item, with its details and without its remedy."""
+    if message.problem is None:
+        yield StyledText(f"  {message.text}", NOTE_STYLE)
+        return
+    yield StyledText(f"- {message.terminal_text(view)}", message.style, f"- {message.text}")
+    yield from (ShortNames.of(view).in_cell(StyledText(f"  {detail}")) for detail in message.details)
+
+
 def describe_problem(problem: Problem, now_ms: int) -> str:
-    """Describe a problem in one printable line, with its age, its crontab line or command, and a forecast."""
+    """Describe a problem in one printable line that has no remedy below it, so with its advice or command."""
+    return _describe_fault(problem, now_ms) + command_note(problem)
+
+
+def command_note(problem: Problem) -> str:
+    """Return a problem's command in parentheses if a reader would not guess it, or else ""."""
+    return printable(f" ({problem.command})") if problem.command and problem.properties.shows_command else ""
+
+
+def _describe_fault(problem: Problem, now_ms: int) -> str:
+    """Return a problem's message with its age, its crontab line and a forecast."""
     has_age = problem.at_ms and problem.kind != ProblemKind.SLOW
     age = f", {format_age(max(0, now_ms - problem.at_ms))}" if has_age else ""
     notes = "; ".join(filter(None, (problem.location, problem.forecast)))
     location = f" ({notes})" if notes else ""
-    command = f" ({problem.command})" if problem.command and problem.properties.shows_command else ""
     if problem.kind == ProblemKind.NO_MAJORITY:
         problem = replace(problem, fault=problem.fault + NO_MAJORITY_CONSEQUENCE)
-    return printable(
-        f"{'job ' if problem.job else ''}{current_message(problem, now_ms)}{age}{location}{command}"
-    )
+    return printable(f"{'job ' if problem.job else ''}{current_message(problem, now_ms)}{age}{location}")
 
 
 def current_message(problem: Problem, now_ms: int) -> str:
@@ -142,21 +155,3 @@ def current_message(problem: Problem, now_ms: int) -> str:
     if problem.kind != ProblemKind.SLOW:
         return problem.message
     return re.sub(SLOW_RUN_LIMIT, with_age, problem.message)
-
-
-def verdict_sentences(verdict: Verdict, *, is_terminal: bool = False) -> list[str]:
-    """Describe the problems or, if there are none, the leaders and the Redis servers."""
-    view = verdict.view
-    if verdict.severity is not NagiosCheckSeverity.OK:
-        # A monitoring system may search for one job or server, so only a terminal gets the problems folded.
-        messages = verdict_messages(verdict, fold=is_terminal)
-        return [message.terminal_text(view) if is_terminal else message.text for message in messages]
-    names_election = not (is_terminal and has_only_default(view.elections))
-    led = [
-        (f"{entry.election}: " if names_election else "")
-        + f"{'this node' if entry.leader == view.node else entry.leader} leads"
-        for entry in view.elections
-        if entry.leader
-    ]
-    more = [f"{len(led) - MAX_LISTED_NAMES} more elections"] if len(led) > MAX_LISTED_NAMES else []
-    return list(map(printable, [*led[:MAX_LISTED_NAMES], *more, view.verdict]))

@@ -4,7 +4,8 @@ The rules evaluate facts that other modules collect; their only I/O is reading c
 programs and users. The text of a finding must be enough to fix the problem.
 
 Read `crontab.py` first, which runs the `cron_*_rules.py`. `instances.py`, `nodes.py` and `this_node.py` have
-the rules for the cluster, and `cli/doctor.py` collects their facts.
+the rules for the cluster, and `cli/doctor.py` collects their facts. `known_problems.py` relates the findings
+to the problems of the agent.
 """
 
 from collections.abc import Iterable
@@ -44,6 +45,8 @@ class DoctorFinding:
     why: str
     remedy: str
     line: FindingLine | None = field(default=None, compare=False)
+    subject: str = field(default="", compare=False)
+    """The name of its server, node, election, safeguard or crontab, if `known_problems.py` compares it."""
 
     def to_json(self) -> dict[str, str]:
         """Return the public fields."""

@@ -164,7 +164,9 @@ def _to_finding(name: str, problem: CrontabProblem, line: str, edits: list[TextE
     )
     location = f"{name}:{problem.number}" if problem.number else name
     source = FindingLine(name, problem.number, summary) if problem.number else None
-    return DoctorFinding(problem.severity, problem.code, f"{location}: {summary}", impact, remedy, source)
+    return DoctorFinding(
+        problem.severity, problem.code, f"{location}: {summary}", impact, remedy, source, name
+    )
 
 
 def _replace_invalid_bytes(text: str) -> str:

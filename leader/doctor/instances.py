@@ -22,15 +22,20 @@ from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.moved_server import may_have_moved
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.reload_policy import restore_command
+from leader.model.server_hosts import ServerHosts
 from leader.problems.safeguard_rules import MAX_SAFE_LEASE_MS
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.executable import MIN_VERSION
+from leader.redis_client.server_faults import describe_server_fault
 
 MAX_SKEW_MS = 1_000
 JUMP_MS = 250
+UNKNOWN_HOSTS = ServerHosts()
 
 
-def check_clocks(probes: Sequence[RedisProbeResult]) -> Iterator[DoctorFinding]:
+def check_clocks(
+    probes: Sequence[RedisProbeResult], hosts: ServerHosts = UNKNOWN_HOSTS
+) -> Iterator[DoctorFinding]:
     """Report Redis servers whose clocks differ from the others or jumped during the check.
 
     If this machine's clock differs from that of most servers, report this machine.
@@ -44,14 +49,14 @@ def check_clocks(probes: Sequence[RedisProbeResult]) -> Iterator[DoctorFinding]:
             continue
         skew_ms, uncertainty_ms = skews[probe.name] - typical, probe.clocks[-1].uncertainty_ms
         if abs(skew_ms) - uncertainty_ms > MAX_SKEW_MS:
-            yield _skewed("instance-clock", f"Redis server {probe.name}", skew_ms, "the others")
+            yield _skewed("instance-clock", hosts.title(probe.name), skew_ms, "the others")
         first, last = probe.clocks[0], probe.clocks[-1]
         jump = last.ahead_ms - first.ahead_ms
         if abs(jump) > JUMP_MS + first.uncertainty_ms + last.uncertainty_ms:
             yield DoctorFinding(
                 FindingSeverity.WARNING,
                 "instance-clock-jump",
-                f"the wall clock of Redis server {probe.name}, or this machine's, "
+                f"the wall clock of {hosts.title(probe.name)}, or this machine's, "
                 f"jumped by {jump} ms during this check",
                 "leases are safe; ages in the registry and the times of runs are wrong for a while",
                 "run chrony or systemd-timesyncd, and nothing else that sets the clock",
@@ -84,8 +89,7 @@ class QuorumProbeResults:
     voters: JointQuorum
     is_misspelt: bool = False
     """Whether an unresolvable host name, already reported, explains why other nodes list other servers."""
-    has_redis_service: bool = False
-    """Whether the servers are run by the package's leader-redis.service."""
+    hosts: ServerHosts = UNKNOWN_HOSTS
     cluster: str = ""
 
     @property
@@ -132,14 +136,14 @@ def check_instances(quorum: QuorumProbeResults, wall_ms: int) -> list[DoctorFind
     for probe in quorum.probes:
         findings += [*_vote(probe, quorum), *_configuration(probe, quorum), *_speed(probe, quorum)]
         findings += [
-            *_version(probe),
-            *_memory(probe),
+            *_version(probe, quorum),
+            *_memory(probe, quorum),
             *_persistence(probe, quorum),
-            *check_replicas(probe.name, probe.info, quorum.voters),
-            *_clients(probe),
+            *check_replicas(probe.name, probe.info, quorum.voters, quorum.hosts),
+            *_clients(probe, quorum),
         ]
-        findings += _certificate(probe, wall_ms)
-    return [*findings, *_duplicates(quorum), *check_clocks(quorum.probes)]
+        findings += _certificate(probe, quorum, wall_ms)
+    return [*findings, *_duplicates(quorum), *check_clocks(quorum.probes, quorum.hosts)]
 
 
 def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
@@ -149,20 +153,17 @@ def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Docto
         yield DoctorFinding(
             severity if probe.problem else FindingSeverity.WARNING,
             "instance-rights",
-            f"Redis server {probe.name} denies user {probe.user} permissions that an agent needs",
+            f"{quorum.hosts.title(probe.name)} denies user {probe.user} permissions that an agent needs",
             _quorum_impact(quorum) if probe.problem else "requests from the agent or its jobs fail there",
             f"allow it there: ACL SETUSER {probe.user} {probe.missing.rules} (and keep it: ACL SAVE, "
             "or CONFIG REWRITE)",
+            subject=probe.name,
         )
     if probe.problem and not (probe.missing and probe.problem.kind is RedisProblemKind.NO_PERMISSION):
-        summary, remedy = probe.problem.fault, probe.problem.advice
-        if quorum.has_redis_service and probe.problem.kind is RedisProblemKind.REFUSED:
-            remedy = (
-                "run on its machine: systemctl enable --now leader-redis; "
-                "if that fails: journalctl -u leader-redis"
-            )
+        code = f"instance-{probe.problem.kind}"
+        fault = describe_server_fault(probe.name, probe.problem, quorum.hosts)
         yield DoctorFinding(
-            severity, f"instance-{probe.problem.kind}", summary, _quorum_impact(quorum), remedy
+            severity, code, fault.fault, _quorum_impact(quorum), fault.advice, subject=probe.name
         )
 
 
@@ -203,7 +204,7 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
     yield DoctorFinding(
         FindingSeverity.CRITICAL,
         "instance-other-configuration",
-        f"Redis server {probe.name} stores a different configuration from this node's, "
+        f"{quorum.hosts.title(probe.name)} stores a different configuration from this node's, "
         f"written by node {probe.configured_by}: {summary}",
         "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
         remedy,
@@ -217,7 +218,7 @@ def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Doct
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-slow",
-            f"Redis server {probe.name} is slow for a lease of {format_duration(lease)}: a new "
+            f"{quorum.hosts.title(probe.name)} is slow for a lease of {format_duration(lease)}: a new "
             "connection took "
             f"{_ms(probe.connect_ns)} ms, the slowest answer {_ms(max(probe.heartbeats_ns, default=0))} ms",
             "requests time out after a tenth of the lease, so votes are missed, and the leader may change",
@@ -226,19 +227,19 @@ def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Doct
         )
 
 
-def _version(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
+def _version(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
     match = re.match(r"Redis (\d+)\.(\d+)", probe.server)
     if match and (int(match[1]), int(match[2])) < MIN_VERSION:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-old",
-            f"Redis server {probe.name} is {probe.server}",
+            f"{quorum.hosts.title(probe.name)} is {probe.server}",
             "leader needs Redis 6.2 or later, or Valkey; older versions are untested",
             "install a later version there",
         )
 
 
-def _memory(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
+def _memory(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
     limit, policy = _number(probe.info, "maxmemory"), probe.info.get("maxmemory_policy", "")
     capacity = limit or _number(probe.info, "total_system_memory")
     used = _number(probe.info, "used_memory")
@@ -246,7 +247,7 @@ def _memory(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-memory",
-            f"Redis server {probe.name} uses {used / capacity:.0%} of its memory",
+            f"{quorum.hosts.title(probe.name)} uses {used / capacity:.0%} of its memory",
             "a full server refuses writes, so it cannot vote",
             "raise maxmemory there, or move other data elsewhere",
         )
@@ -254,7 +255,7 @@ def _memory(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             FindingSeverity.INFO,
             "instance-policy",
-            f"Redis server {probe.name} has maxmemory-policy {policy}, and no maxmemory yet",
+            f"{quorum.hosts.title(probe.name)} has maxmemory-policy {policy}, and no maxmemory yet",
             "it votes until somebody sets a maxmemory: then it could evict leases",
             "CONFIG SET maxmemory-policy noeviction there, and CONFIG REWRITE",
         )
@@ -270,7 +271,7 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-persistence",
-            f"Redis server {probe.name} cannot save to its disk ({', '.join(failed)})",
+            f"{quorum.hosts.title(probe.name)} cannot save to its disk ({', '.join(failed)})",
             "with stop-writes-on-bgsave-error, or a failing append-only file, it refuses writes",
             "free space there and look into its log; leases do not need its disk: save '' turns saving off",
         )
@@ -279,14 +280,16 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-fork",
-            f"Redis server {probe.name} paused for {fork_ms:.0f} ms at its last save",
+            f"{quorum.hosts.title(probe.name)} paused for {fork_ms:.0f} ms at its last save",
             f"requests time out after {timeout_ms:.0f} ms, a tenth of the lease",
             "turn saving off there (leases do not need it), move other data elsewhere, "
             "or raise the lease: leader config set quorum.lease DURATION --ssh USER@HOST",
         )
 
 
-def check_replicas(name: str, info: Mapping[str, str], voters: JointQuorum) -> Iterator[DoctorFinding]:
+def check_replicas(
+    name: str, info: Mapping[str, str], voters: JointQuorum, hosts: ServerHosts = UNKNOWN_HOSTS
+) -> Iterator[DoctorFinding]:
     """Report the replicas in a server's `info`, for the doctor and for setup.
 
     The advice never promotes one, since an application may rely on it.
@@ -299,7 +302,7 @@ def check_replicas(name: str, info: Mapping[str, str], voters: JointQuorum) -> I
         yield DoctorFinding(
             FindingSeverity.INFO,
             "instance-replicas",
-            f"Redis server {name} is the only one, and has replicas: {replicas}",
+            f"{hosts.title(name)} is the only one, and has replicas: {replicas}",
             "if the network splits during a failover, a run can start twice; you are told afterwards",
             "list a name or a proxy that follows its failovers, not the primary's own address; "
             "if no run may ever start twice, list three independent servers",
@@ -308,26 +311,28 @@ def check_replicas(name: str, info: Mapping[str, str], voters: JointQuorum) -> I
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-replicas",
-            f"Redis server {name} has replicas: {replicas}",
+            f"{hosts.title(name)} has replicas: {replicas}",
             "a failover can leave two primaries, which may vote for different nodes",
             "list a server without replicas in its place, with `leader quorum --set`",
         )
 
 
-def _clients(probe: RedisProbeResult) -> Iterator[DoctorFinding]:
+def _clients(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
     """Warn if a Redis server is close to its client connection limit."""
     clients, max_clients = _number(probe.info, "connected_clients"), _number(probe.info, "maxclients")
     if max_clients and clients > NEAR_LIMIT_RATIO * max_clients:
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-clients",
-            f"Redis server {probe.name} has {clients} of at most {max_clients} clients",
+            f"{quorum.hosts.title(probe.name)} has {clients} of at most {max_clients} clients",
             "at the limit, an agent that loses its connection cannot reconnect",
             "raise maxclients there, or close idle clients with its timeout",
         )
 
 
-def _certificate(probe: RedisProbeResult, wall_ms: int) -> Iterator[DoctorFinding]:
+def _certificate(
+    probe: RedisProbeResult, quorum: QuorumProbeResults, wall_ms: int
+) -> Iterator[DoctorFinding]:
     if probe.certificate_expiry_ms is None:
         return
     days = (probe.certificate_expiry_ms - wall_ms) / DAY_MS
@@ -335,7 +340,7 @@ def _certificate(probe: RedisProbeResult, wall_ms: int) -> Iterator[DoctorFindin
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-certificate",
-            f"the certificate of Redis server {probe.name} expires in {days:.1f} days",
+            f"the certificate of {quorum.hosts.title(probe.name)} expires in {days:.1f} days",
             "from then on no agent connects to it",
             "renew it there, and let the server load it (CONFIG SET tls-cert-file, or a restart)",
         )

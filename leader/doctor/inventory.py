@@ -1,10 +1,8 @@
 """Rules for the cluster's inventories, as returned by `GET /v1/inventory`."""
 
-import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from leader.base.capacity import MAX_LINES
 from leader.base.sanitize import printable
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.model.inventory import (
@@ -13,29 +11,11 @@ from leader.model.inventory import (
     NOT_RELOADED,
     CrontabIssue,
     GuardedCrontabLine,
-    IncompleteScanReason,
 )
 from leader.model.job_status import CommandDifference
 from leader.problems.model import Problem
 from leader.problems.node_problems import describe_scan_error
-
-SCAN_REMEDIES: Mapping[str, str] = {
-    IncompleteScanReason.UNREADABLE: (
-        "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
-        "otherwise give the agent's user read access, or run the agent as root"
-    ),
-    IncompleteScanReason.TOO_LARGE: (
-        f"keep each crontab below 2 MB, and all together within {MAX_LINES} guarded lines"
-    ),
-    IncompleteScanReason.MALFORMED: "correct it: leader doctor --crontab {file}",
-    IncompleteScanReason.UNRESOLVED: (
-        "write the job, election and socket without variables or substitutions, in sh or bash syntax"
-    ),
-    IncompleteScanReason.UNKNOWN_SCHEDULER: (
-        "use Debian's cron, cronie or BusyBox's crond with their default directories, or monitor it yourself"
-    ),
-    IncompleteScanReason.FAILED: "see the agent's log; a reload scans again",
-}
+from leader.problems.remedies import TIME_ZONE_REMEDY, scan_remedy
 
 
 def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
@@ -46,11 +26,11 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
     inventories, findings = document["inventories"], []
     uses_cron = any(inventory["lines"] for inventory in inventories.values())
     for digest, inventory in inventories.items():
-        nodes = ", ".join(node["name"] for node in document["nodes"] if node["inventory"] == digest)
+        nodes = [node["name"] for node in document["nodes"] if node["inventory"] == digest]
         issues = (CrontabIssue(**error) for error in inventory["scan_errors"])
         findings += [_incomplete(nodes, issue, uses_cron=uses_cron) for issue in issues]
         unloaded = (finding["file"] for finding in inventory["findings"] if finding["code"] == NOT_RELOADED)
-        findings += [_not_reloaded(nodes, path) for path in unloaded]
+        findings += [_not_reloaded(", ".join(nodes), path) for path in unloaded]
     return [*findings, *_check_time_zones(document)]
 
 
@@ -65,7 +45,7 @@ def check_drift(problems: Iterable[Problem]) -> list[DoctorFinding]:
             "safeguard-weakened",
             printable(problem.message),
             "only the leader's version counts, so a failover would change the jobs",
-            f"finish the deploy on every node; to see the difference, run: {printable(problem.command)}",
+            printable(problem.remedy),
         )
         for problem in problems
     ]
@@ -85,21 +65,21 @@ def check_command_differences(differences: Iterable[CommandDifference]) -> list[
     ]
 
 
-def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:
+def _incomplete(nodes: list[str], issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:
     """Report that `issue` prevented a complete scan of the crontabs on `nodes`.
 
     The finding is a warning if `issue` has a line number or the cluster has leader-only cron jobs
     (`uses_cron`). Otherwise it is informational.
     """
-    remedy = SCAN_REMEDIES.get(issue.code, "run leader doctor there")
     return DoctorFinding(
         FindingSeverity.WARNING if uses_cron or issue.number else FindingSeverity.INFO,
         "crontab-inventory-incomplete",
-        f"the list of guarded lines is incomplete on {nodes}: {describe_scan_error(issue)}",
+        f"the list of guarded lines is incomplete on {', '.join(nodes)}: {describe_scan_error(issue)}",
         "missed runs of the unlisted lines cause no hand-over and no alert"
         if issue.code in LOCAL_SCAN_ERRORS
         else "missing lines and missed runs there cause no hand-over and no alert",
-        remedy.format(file=shlex.quote(issue.file)),  # anyone with the Redis password can choose this name
+        scan_remedy(issue),
+        subject=nodes[0] if nodes else "",
     )
 
 
@@ -112,6 +92,7 @@ def _not_reloaded(nodes: str, path: str) -> DoctorFinding:
         f"{path} on {nodes} has changed in a way that cron overlooks",
         f"cron may still {earlier}; these jobs are not caught up, and their calls cause no hand-over",
         "restart cron there, and add that restart to the deploy",
+        subject=path,
     )
 
 
@@ -137,5 +118,5 @@ def _check_time_zones(document: Mapping[str, Any]) -> Iterator[DoctorFinding]:
             "node-time-zones",
             f"the nodes' time zones differ: {'; '.join(', '.join(nodes) for nodes in groups.values())}",
             "a line is due at different times on them, so a change of leader can repeat or skip a run",
-            "set the same zone on every node (timedatectl set-timezone ZONE), and restart cron",
+            TIME_ZONE_REMEDY,
         )

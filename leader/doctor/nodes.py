@@ -173,6 +173,7 @@ def _namesakes(node: str) -> DoctorFinding:
         "either may lead, and the status and the history mix them up",
         "give each machine its own name with `leader config set node.name NAME`, or LEADER_NODE; "
         "look for machines that were cloned",
+        subject=node,
     )
 
 
@@ -183,6 +184,7 @@ def _gone(node: str, observation: ObservedNodeRegistryEntry) -> DoctorFinding:
         f"node {node} was last seen {format_duration(observation.age_ms // 1000 * 1000)} ago",
         "its agent does not run, or reaches no Redis server; it cannot take over",
         f"start its agent, or run `leader doctor` on {node}; an old entry expires after a day",
+        subject=node,
     )
 
 
@@ -280,4 +282,5 @@ def _state(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator[D
             f"node {entry.node} is not a candidate: {entry.reason or 'paused'}",
             "it cannot take over meanwhile",
             f"on {entry.node}: `leader status` says why; `leader resume` ends a pause",
+            subject=entry.node,
         )

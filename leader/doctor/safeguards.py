@@ -24,9 +24,8 @@ def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem
             yield _safeguard_finding(safeguard, is_fault=safeguard.name in broken)
     for problem in problems:
         if impact := problem.properties.impact:
-            remedy = problem.command or problem.properties.remedy
             yield DoctorFinding(
-                FindingSeverity.WARNING, "safeguard-weakened", problem.message, impact, remedy
+                FindingSeverity.WARNING, "safeguard-weakened", problem.message, impact, problem.remedy
             )
 
 
@@ -43,4 +42,5 @@ def _safeguard_finding(safeguard: Safeguard, *, is_fault: bool) -> DoctorFinding
         safeguard.describe(),
         IMPACTS.get(safeguard.name, "it does not protect the jobs"),
         safeguard.remedy or "see: leader status --safeguards",
+        subject=safeguard.name,
     )

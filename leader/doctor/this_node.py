@@ -17,6 +17,7 @@ from leader.base.snapshot import (
 )
 from leader.config.model import Config
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.problems.remedies import FITNESS_REMEDY, INCIDENT_REMEDY, JOB_LIMIT_REMEDY
 
 RECENT_MS = 60 * 60 * 1000
 _START = "start it: systemctl start leader, or `leader agent`"
@@ -132,6 +133,7 @@ def _leaderless(view: ClusterStatusView) -> Iterator[DoctorFinding]:
             "fix that on one of them; `leader resume` ends a pause"
             if reason
             else "if it lasts for longer than two leases, run `leader doctor` on the other nodes",
+            subject=election.election,
         )
 
 
@@ -143,7 +145,7 @@ def _jobs(view: ClusterStatusView) -> Iterator[DoctorFinding]:
             "agent-jobs",
             f"{len(view.jobs)} jobs exist, and Redis stores the claims of only {MAX_JOBS}",
             "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
-            "combine some of them, or give them a cluster of their own",
+            JOB_LIMIT_REMEDY,
         )
 
 
@@ -172,8 +174,7 @@ def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
             "agent-unfit",
             f"this node is unhealthy: {view.unfit}",
             "it cannot lead until its health check passes",
-            "fix the cause, or change the [fitness] or [watchdog] setting, "
-            "as in `leader config set fitness.max_memory 95%`",
+            FITNESS_REMEDY,
         )
 
 
@@ -186,8 +187,7 @@ def _incidents(history: LeadershipHistoryView | None) -> Iterator[DoctorFinding]
                 f"agent-{incident.kind}",
                 f"{incident.sentence} (at {incident.at})",
                 "a node that freezes for longer than the lease loses leadership",
-                "see what the machine or its hypervisor did then: suspend, migration, snapshots, swapping, "
-                "a clock change; `leader history` lists all incidents",
+                INCIDENT_REMEDY,
             )
 
 

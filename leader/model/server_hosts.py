@@ -1,10 +1,14 @@
 """Where the Redis servers run, so that a message can say "the Redis server on web3", and how to start it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import field
 from enum import Enum, auto
 
 from leader.base.immutable import immutable
+from leader.base.plurals import list_names
+from leader.model.faults import FaultText
+
+START_UNIT = "systemctl start leader-redis"
 
 
 class ServerLauncher(Enum):
@@ -26,8 +30,44 @@ class ServerHosts:
     """By the server's name."""
     launcher: ServerLauncher = ServerLauncher.EXTERNAL
 
-    def title(self, server: str) -> str:
-        """Return what a sentence calls a server."""
-        return (
-            f"the Redis server on {self.nodes[server]}" if server in self.nodes else f"Redis server {server}"
-        )
+    def title(self, *servers: str) -> str:
+        """Return what a sentence calls these servers. It uses their names if any node is unknown."""
+        noun, nodes = "Redis server" if len(servers) == 1 else "Redis servers", self._list_nodes(servers)
+        return f"the {noun} on {nodes}" if nodes else f"{noun} {list_names(servers)}"
+
+    def start_advice(self, *servers: str) -> str:
+        """Say how to start these servers; return "" if nothing is known about them."""
+        nodes = self._list_nodes(servers)
+        place = nodes or ("its machine" if len(servers) == 1 else f"the machines of {list_names(servers)}")
+        if self.launcher is ServerLauncher.SYSTEMD:
+            return f"run on {place}: {START_UNIT}"
+        if self.launcher is ServerLauncher.COMMAND:
+            return f"start `leader redis`, or its container, on {place}"
+        return f"start Redis on {nodes}" if nodes else ""
+
+    def silence_advice(self, server: str) -> str:
+        """Say what to check if a node's server does not respond; return "" if its node is unknown."""
+        if not (node := self.nodes.get(server)):
+            return ""
+        if self.launcher is ServerLauncher.SYSTEMD:
+            return f"check the network to {node}, and run there: systemctl status leader-redis"
+        return f"check the network to {node}, and that Redis runs there"
+
+    def _list_nodes(self, servers: Sequence[str]) -> str:
+        nodes = [self.nodes.get(server, "") for server in servers]
+        return list_names(nodes) if all(nodes) else ""
+
+
+@immutable
+class ServerFault(FaultText):
+    """Why a Redis server has no vote."""
+
+    is_stopped: bool = False
+    """Whether its machine responds, but nothing listens on its port."""
+    is_silent: bool = False
+    """Whether nothing responds, so that its machine or the network may be down."""
+
+    @property
+    def is_down(self) -> bool:
+        """Whether it cannot be reached, as opposed to a server that responds with an error."""
+        return self.is_stopped or self.is_silent

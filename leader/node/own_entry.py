@@ -17,7 +17,13 @@ from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.election.rules.quorum import lower_median
 from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.membership.entry import NodeRegistryEntry, PublishedLeadershipEndCause, encode, published_features
+from leader.membership.entry import (
+    NodeRegistryEntry,
+    PublishedLeadershipEndCause,
+    digest_hosted_server,
+    encode,
+    published_features,
+)
 from leader.membership.reader import MAX_REGISTRATION_CHARS
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadinessReport
@@ -72,7 +78,8 @@ class PublishedFeatureState(Protocol):
     """The parts of this node's registry entry that come from supervised features."""
 
     is_config_refused: bool
-    hosts_server: bool
+    hosted_servers: tuple[str, ...]
+    """The addresses of the Redis servers on this machine."""
 
     def cron_report(self, elector: Elector, now: Instant) -> CronReadinessReport:
         """Return whether this node's cron can start an election's jobs."""
@@ -171,13 +178,14 @@ class NodeRegistryEntryBuilder:
             rivals=self.origin.rivals[:MAX_LISTED_NAMES],
             source=self.origin.source,
             has_namesake=self.namesakes.has_namesake,
+            hosted_server=digest_hosted_server(self.features.hosted_servers),
             features=published_features(
                 self.features.failed(),
                 has_receivers=bool(self.config.jobs.on_trouble) and can_send,
                 rejection=claim_rejection(self.electors.values(), now),
                 is_changing_quorum=self.config.quorum.previous is not None,
                 is_config_refused=self.features.is_config_refused,
-                hosts_server=self.features.hosts_server,
+                hosts_server=bool(self.features.hosted_servers),
                 is_sync_failing=is_sync_failing,
                 is_paused_indefinitely=pause is not None and pause.until_ms is None and not is_exiting,
                 is_exiting=is_exiting,

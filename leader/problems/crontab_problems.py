@@ -20,7 +20,7 @@ from leader.model.inventory import (
 )
 from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
 from leader.model.runs import JobKey
-from leader.problems.kinds import ProblemKind, ProblemVariant
+from leader.problems.kinds import DOCTOR, ProblemKind, ProblemVariant
 from leader.problems.model import BROKEN_FILE_DETAILS, REFUSAL_CODES, Problem
 
 MAX_SUBJECT_CHARS = 200
@@ -291,11 +291,15 @@ def _list_jobs(jobs: Collection[JobKey]) -> str:
 def _problem(
     finding: CrontabIssue, fault: str, nodes: Sequence[str], advice: str = "", variant: str = ""
 ) -> Problem:
+    """Build the problem of a finding. With a variant, `advice` lists the affected jobs."""
+    # Only the doctor on an affected node can read the line, and so give its correction.
+    remedy = f"run on {nodes[0]}: {DOCTOR}" if nodes and (variant or not advice) else ""
     kind = ProblemKind.USER_REFUSED if finding.code == USER_REFUSED else ProblemKind.CRONTAB
     return Problem(
         kind,
         fault,
         advice=advice,
+        own_remedy=remedy,
         variant=variant,
         nodes=tuple(nodes),
         subject=_subject(finding),

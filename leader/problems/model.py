@@ -10,7 +10,16 @@ from typing import Any, ClassVar
 
 from leader.base.immutable import immutable
 from leader.model.faults import FaultText
-from leader.problems.kinds import KindProperties, ProblemKind, ProblemScope, ProblemVariant, properties_of
+from leader.problems.kinds import (
+    DOCTOR,
+    READ_LOG,
+    STATUS,
+    KindProperties,
+    ProblemKind,
+    ProblemScope,
+    ProblemVariant,
+    properties_of,
+)
 
 REFUSAL_CODES = ("crontab-refused", "crontab-no-command")
 """The doctor's findings for a line that its guard rejects. A problem's `subject` begins with the code."""
@@ -55,8 +64,8 @@ class Problem:
     cause: str = ""
     note: str = ""
     advice: str = ""
-    remedy: str = ""
-    """What to do, if neither `advice` nor the kind says it. Screens call `remedy_of`, which chooses."""
+    own_remedy: str = ""
+    """What to do, if neither `advice` nor the kind says it. It is not part of the message."""
     variant: str = ""
     nodes: tuple[str, ...] = ()
     """The affected nodes, if there can be several."""
@@ -85,6 +94,19 @@ class Problem:
     def message(self) -> str:
         """The whole sentence."""
         return str(FaultText(self.fault, self.cause, self.note, self.advice))
+
+    @property
+    def remedy(self) -> str:
+        """The one thing to do about it, for all screens and the doctor: a command or a short instruction."""
+        advice = "" if self.job else self.advice  # for a job, it only qualifies the failure
+        # `leader status` shows this very problem, so it would send the reader in a circle.
+        command = DOCTOR if self.command == STATUS else self.command
+        declared = self.properties.remedy.format(node=self.node, command=command)
+        return self.own_remedy or advice or declared or command or READ_LOG
+
+    def without_remedy(self) -> "Problem":
+        """Return the problem for a screen that shows the remedy in a line of its own."""
+        return replace(self, advice="") if self.advice and self.advice in self.remedy else self
 
     @property
     def shown_job(self) -> str:
@@ -130,8 +152,13 @@ class Problem:
 
     def to_verdict_json(self) -> dict[str, Any]:
         """Return the public fields, and those that the screens need to tell the remedy from the message."""
-        extra = {"advice": self.advice, "remedy": self.remedy, "variant": self.variant, "nodes": self.nodes}
-        extra["short_name"] = self.short_name
+        extra = {
+            "advice": self.advice,
+            "remedy": self.own_remedy,
+            "variant": self.variant,
+            "nodes": self.nodes,
+            "short_name": self.short_name,
+        }
         return self.to_json() | {name: value for name, value in extra.items() if value}
 
     @classmethod
@@ -143,7 +170,7 @@ class Problem:
             problem,
             fault=problem.fault.removesuffix(str(FaultText(advice=advice))),
             advice=advice,
-            remedy=str(document.get("remedy", "")),
+            own_remedy=str(document.get("remedy", "")),
             short_name=str(document.get("short_name", "")),
             variant=str(document.get("variant", problem.variant)),
             nodes=tuple(map(str, document.get("nodes", ()))),

@@ -24,12 +24,16 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
     down = [(service, own) for service in state.services if (own := service.on_leader) and own.is_down]
     for service, report in down:
         others = [each.name for each, _ in down if each.election == service.election and each is not service]
+        remedy = f"read the service's log on {service.leader}"
         if report.state is ServiceState.ABSENT:
             cause = f"the leader {service.leader} has no `leader run` for it"
+            remedy = f"start the service's unit or container on {service.leader}"
         elif report.leftover:
             cause = f"a drain stopped it on {service.leader}, but its process {report.leftover} has not ended"
+            remedy = f"end process {report.leftover} on {service.leader}"
         elif report.is_drained:
             cause = f"a drain on {service.leader} has stopped it, and has not finished"
+            remedy = f"wait for the drain, or run on {service.leader}: leader resume"
         else:
             cause = f"it fails on {service.leader}{_describe_exit(report)}"
         advice = ""
@@ -37,7 +41,10 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
             advice = f"{service.leader} still leads {service.election} because {BLOCKERS[report.blocker]}"
         detail = f"also down: {list_names(others)}" if others else ""
         yield replace(
-            _problem(ProblemKind.SERVICE_DOWN, service, "is down", cause), advice=advice, detail=detail
+            _problem(ProblemKind.SERVICE_DOWN, service, "is down", cause),
+            advice=advice,
+            detail=detail,
+            own_remedy=remedy,
         )
 
 

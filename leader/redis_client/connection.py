@@ -496,6 +496,6 @@ def execute_blocking(address: str | tuple[str, int], command: Sequence[str], tim
         return bytes(connection.read_response())
     except RedisError as error:
         cause = error.__cause__ or error.__context__
-        raise (cause if isinstance(cause, OSError) else OSError(str(error))) from None
+        raise (cause if isinstance(cause, OSError) else OSError("no valid reply")) from None
     finally:
         connection.disconnect()

@@ -5,6 +5,7 @@ replies.
 """
 
 import errno
+import os
 import re
 import socket
 import ssl
@@ -15,7 +16,7 @@ from redis.exceptions import InvalidResponse
 
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.errors import RedisServerUnusableError
+from leader.errors import RedisServerUnusableError, describe_error
 from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, UNEXPECTED, RedisProblemKind
 
 _UNKNOWN_AUTHORITY = (
@@ -103,6 +104,8 @@ def explain_tls_error(error: ssl.SSLError) -> tuple[RedisProblemKind, str]:
 
 MAX_ERROR_CHARS, MAX_QUOTE_CHARS = 1000, 200
 """Characters of an error reply to match and to quote. The reply is untrusted."""
+_SUBJECT = "Redis server {name}"
+"""Every template begins with this."""
 
 
 @immutable
@@ -112,6 +115,8 @@ class RedisProblem:
     kind: RedisProblemKind
     fault: str
     advice: str = ""
+    predicate: str = field(default="", compare=False)
+    """The fault without its subject, as in " refuses connections"."""
 
     @property
     def message(self) -> str:
@@ -171,6 +176,11 @@ def explain_error_reply(context: RedisErrorContext, text: str) -> RedisProblem:
     return _build_problem(RedisProblemKind.UNEXPECTED, UNEXPECTED, context, {"text": text})
 
 
+def explain_malformed_reply(context: RedisErrorContext) -> RedisProblem:
+    """Describe a reply that follows the protocol, but is not what the request returns."""
+    return _build_problem(RedisProblemKind.UNEXPECTED, UNEXPECTED, context, {"text": "an unreadable reply"})
+
+
 def explain_eligibility(context: RedisErrorContext, eligibility: str) -> RedisProblem:
     """Explain to the user why a Redis server cannot vote in elections.
 
@@ -225,7 +235,10 @@ def _build_problem(
         "command": command,
         "COMMAND": command.upper().replace("|", " "),
     }
-    return RedisProblem(kind, *(part.format_map(known) for part in template.split("; ", 1)))
+    fault, _, advice = template.partition("; ")
+    return RedisProblem(
+        kind, *(part.format_map(known) for part in (fault, advice, fault.removeprefix(_SUBJECT)))
+    )
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
@@ -240,8 +253,11 @@ def _detail(error: OSError) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         return error.verify_message
     if isinstance(error, ssl.SSLError):
-        return (getattr(error, "reason", None) or str(error)).lower().replace("_", " ")
-    return error.strerror or str(error)
+        # Without a reason, Python's text has the file and line of its own source.
+        return (getattr(error, "reason", None) or "no reason was given").lower().replace("_", " ")
+    if isinstance(error, socket.gaierror) or not error.errno:
+        return describe_error(error)
+    return os.strerror(error.errno)  # asyncio replaces it with "Connect call failed ('10.0.0.11', 7380)"
 
 
 def _classify_os_error(error: OSError, context: RedisErrorContext) -> tuple[RedisProblemKind, str]:

@@ -70,7 +70,7 @@ class CachingDnsResolver:
         try:
             return _get_addresses(self._host, self._port)
         except UnicodeError as error:
-            raise socket.gaierror(socket.EAI_NONAME, str(error)) from error
+            raise socket.gaierror(socket.EAI_NONAME, "not a valid host name") from error
 
 
 def _parse_ip_literal(host: str, port: int) -> tuple[IpAddress, ...]:

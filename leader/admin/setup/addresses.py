@@ -33,13 +33,13 @@ def can_listen_on(host: str) -> bool:
     )
 
 
-def hosts_server(servers: Sequence[RedisServerConfig]) -> bool:
-    """Return whether one of these Redis servers is on this machine, unless they are a development setup."""
+def hosted_servers(servers: Sequence[RedisServerConfig]) -> list[RedisServerConfig]:
+    """Return those of these Redis servers that are on this machine, unless they are a development setup."""
     if any(is_loopback(server.canonical[0]) for server in servers):
-        return False
-    count = sum(bool(local_addresses(server.host)) or is_own_name(server.host) for server in servers)
+        return []
+    hosted = [server for server in servers if local_addresses(server.host) or is_own_name(server.host)]
     # Several servers that all share one machine are a development setup too.
-    return count == 1 or 0 < count < len(servers)
+    return hosted if len(hosted) == 1 or len(hosted) < len(servers) else []
 
 
 def resolve_host(host: str) -> list[str]:

@@ -7,13 +7,14 @@ from dataclasses import replace
 from pathlib import Path
 from time import sleep
 
-from leader.admin.setup.redis_server import find_local_server, log_tail
+from leader.admin.setup.redis_server import find_local_server, log_tail, runs_servers
 from leader.admin.setup.servers import check_local_server, query_servers
 from leader.base.clock import now_ns
 from leader.base.files import read_stripped
 from leader.base.paths import has_systemd
 from leader.config.model import Config
 from leader.errors import Refused
+from leader.model.server_hosts import ServerLauncher
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisProblem
 
@@ -26,6 +27,13 @@ def has_systemd_units() -> bool:
     """Return whether systemd runs and the units are installed, in whichever way."""
     units = (f"{directory}/{REDIS}.service" for directory in UNIT_DIRECTORIES)
     return has_systemd() and any(map(os.path.exists, units))
+
+
+def find_server_launcher(config: Config) -> ServerLauncher:
+    """Return what starts the cluster's Redis servers, judging by this machine."""
+    if not runs_servers(config):
+        return ServerLauncher.EXTERNAL
+    return ServerLauncher.SYSTEMD if has_systemd_units() else ServerLauncher.COMMAND
 
 
 def systemctl(arguments: str) -> None:

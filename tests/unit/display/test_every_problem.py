@@ -321,7 +321,9 @@ def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
     """Check that all screens and the metrics name the problem of this kind."""
     problem = next(problem for problem in verdict.report.problems if problem.kind == kind)
     texts = screens(verdict)
-    message = problem.message.replace("nobody leads default", "nobody leads")  # the only election
+    message = problem.without_remedy().message.replace(
+        "nobody leads default", "nobody leads"
+    )  # the only election
     if kind == ProblemKind.NO_MAJORITY:  # screens combine it with the problems of the servers
         message = "no majority"
     elif kind == ProblemKind.SLOW:  # screens give the run's present age

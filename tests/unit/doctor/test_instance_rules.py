@@ -15,6 +15,7 @@ from leader.doctor.instances import (
 from leader.doctor.probe import RedisClockOffset, RedisProbeResult
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
+from leader.model.server_hosts import ServerHosts, ServerLauncher
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisProblem
 
@@ -148,10 +149,17 @@ def test_shortest_safe_lease_is_at_least_configurable_minimum() -> None:
     assert "shortest safe lease 1s" in describe_latency(quorum_of(healthy_probe("r1")))
 
 
-@pytest.mark.parametrize("has_redis_service", [True, False])
-def test_stopped_server_remedy_names_the_service_if_leader_runs_it(*, has_redis_service: bool) -> None:
+@pytest.mark.parametrize("launcher", ServerLauncher)
+def test_stopped_server_remedy_names_the_service_if_leader_runs_it(launcher: ServerLauncher) -> None:
     """An external server has another unit, or none."""
     problem = RedisProblem(RedisProblemKind.REFUSED, "r1 refuses connections", "start its server")
-    quorum = replace(quorum_of(healthy_probe("r1", problem=problem)), has_redis_service=has_redis_service)
+    quorum = replace(quorum_of(healthy_probe("r1", problem=problem)), hosts=ServerHosts(launcher=launcher))
     (finding,) = check_instances(quorum, NOW_MS)
-    assert ("systemctl enable --now leader-redis" in finding.remedy) == has_redis_service
+    assert ("systemctl start leader-redis" in finding.remedy) == (launcher is ServerLauncher.SYSTEMD)
+
+
+def test_finding_calls_a_server_by_its_node() -> None:
+    """This also holds for a server that still votes."""
+    quorum = quorum_of(healthy_probe("r1", server="Redis 5.0.7"))
+    (finding,) = check_instances(replace(quorum, hosts=ServerHosts({"r1": "web3"})), NOW_MS)
+    assert finding.what == "the Redis server on web3 is Redis 5.0.7"

@@ -27,7 +27,7 @@ from leader.problems.kinds import ALERTED_KINDS
 from tests.unit.agent.offline_agent import offline_agent
 from tests.unit.node.test_published_candidacy import published_entry
 
-SPARE_CHARS = 350
+SPARE_CHARS = 320
 """Room for further fields. A new field takes its size from this, since a released limit cannot shrink."""
 NOW_MS = 1_800_000_000_000
 
@@ -92,6 +92,7 @@ def largest_entry(config: Config) -> NodeRegistryEntry:
         former_cluster="0" * 16,
         rivals=("n" * 64,) * 3,
         source="n" * 64,
+        hosted_server="0" * 8,
     )
 
 

@@ -7,7 +7,7 @@ import pytest
 from leader.base.durations import HOUR_MS
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.cron_readiness import CronReadiness, NodeCronReadinessFault
-from leader.model.faults import FaultText
+from leader.model.server_hosts import ServerFault
 from leader.problems.problem_rules import find_problems
 from tests.unit.problems.safeguard_examples import healthy_state, with_view
 
@@ -22,7 +22,7 @@ def without_machine_c(node_ms_ago: int, server_ms_ago: int | None) -> ClusterSta
     return replace(
         state,
         alive={"a", "b"},
-        server_faults={"c": FaultText("Redis server c refuses connections", advice="start its server")},
+        server_faults={"c": ServerFault("Redis server c refuses connections", advice="start its server")},
         last_seen_ms_ago={"a": 0, "c": node_ms_ago},
         started_ms=state.now_ms - HOUR_MS,
     )

@@ -24,4 +24,4 @@ def test_machine_hosts_a_server_unless_it_is_a_development_setup(monkeypatch, ur
     monkeypatch.setattr(addresses, "local_addresses", lambda host: [host] * (host == "192.0.2.1"))
     monkeypatch.setattr(addresses, "is_own_name", lambda host: host in ("own-name", "localhost"))
     quorum = from_document({"cluster": "prod", "quorum": {"instances": urls.split()}}, "test").quorum
-    assert addresses.hosts_server(quorum.instances) is expected
+    assert bool(addresses.hosted_servers(quorum.instances)) is expected
