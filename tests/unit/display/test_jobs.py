@@ -16,7 +16,7 @@ from leader.display.jobs import (
     run_table,
 )
 from leader.display.terminal import MAX_LAYOUT_ROWS
-from leader.display.verdict import verdict_sentences
+from leader.display.verdict import verdict_messages
 from leader.jobs.crontab.job_lines import read_commands
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import ALL_JOBS_MARK, JobDisableRecord, JobRunNotes, JobStatus, LateRunForecast
@@ -110,8 +110,8 @@ def test_job_details_show_last_success(fields, expected) -> None:
 def test_verdict_lists_failing_jobs_before_recovered_ones() -> None:
     """The agent lists them by name."""
     problems = Problem("lost-runs", "a had 1 missed run", job="a"), Problem("failed", "b failed", job="b")
-    sentences = verdict_sentences(Verdict(HEALTHY, replace(PROBLEMS, problems=problems)))
-    assert sentences == ["job b failed", "job a had 1 missed run"]
+    messages = verdict_messages(Verdict(HEALTHY, replace(PROBLEMS, problems=problems)))
+    assert [message.text for message in messages] == ["job b failed", "job a had 1 missed run"]
 
 
 @pytest.mark.parametrize(

@@ -27,18 +27,19 @@ def test_screens_say_that_no_job_can_start_only_without_a_majority(tolerates):
 
 
 def test_lost_majority_is_one_problem_with_its_remedy():
-    """An unrelated problem stays, and so does each server's diagnosis. A monitoring system gets them all."""
+    """An unrelated problem stays, and so does each server's diagnosis."""
     verdict = transmitted(verdict_of(replace(NO_MAJORITY, unfit="the disk is full")))
     outage, unfit = verdict_messages(verdict)
-    assert outage.text == "no majority, so no job can start here; restore access to Redis servers c, d, e"
+    assert outage.text == "no majority, so no job can start here"
+    assert outage.remedy == "restore access to Redis servers c, d, e"
     assert outage.details == tuple(server.problem for server in NO_MAJORITY.instances if not server.votes)
     assert "the disk is full" in unfit.text
-    assert [line.text for line in cluster_warnings(JOBS, verdict.problems)] == [outage.text]
+    assert outage.remedy in render(*cluster_warnings(JOBS, verdict.problems), width=200)
     texts = screens(verdict)
     for name in ("status", "doctor"):
         assert f"has 2 problems - {outage.text} {outage.details[0]}" in texts[name]
         assert texts[name].count("majority") == 1
-    assert all(problem.message in texts["health"] for problem in verdict.problems)
+    assert f"{outage.text}; {outage.remedy}; {unfit.text}" in texts["health"]
 
 
 @pytest.mark.parametrize(
@@ -63,9 +64,7 @@ def test_next_time_stays_during_an_outage_without_promising_a_start(kind, electi
 
 
 def test_doctor_does_not_repeat_its_diagnosis_of_a_server_in_the_verdict():
-    """Its finding also has the reason and the fix."""
+    """The verdict already lists the server."""
     fault = NO_MAJORITY.instances[-1].problem
-    finding = DoctorFinding(
-        severity=FindingSeverity.CRITICAL, code="instance-refused", what=fault, why="", remedy="start it"
-    )
+    finding = DoctorFinding(FindingSeverity.CRITICAL, "instance-refused", fault, "", "start it", subject="e")
     assert render(*format_report([finding], [], verdict_of(NO_MAJORITY)), width=200).count(fault) == 1

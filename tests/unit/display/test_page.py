@@ -333,7 +333,7 @@ def styles(parent: Element, tag: str) -> dict[str, str | None]:
 
 def test_each_problem_has_its_remedy_and_notes_are_dim() -> None:
     """A slow run is not red, which would outshine the failure. A job's page has its own remedy."""
-    failed = replace(PROBLEMS.problems[0], remedy="leader job logs send-mails")
+    failed = replace(PROBLEMS.problems[0], own_remedy="leader job logs send-mails")
     slow = Problem("slow", "archive is slow", election="default", job="archive", remedy="wait for it")
     problems = replace(PROBLEMS, problems=(failed, slow))
     page = parse_page(replace(DATA, problems=problems, reminders="report left all crontabs"))

@@ -104,7 +104,10 @@ def test_doctor_warns_about_the_faults_that_health_warns_about() -> None:
     )
     delivery, rejection, _ = check_safeguards(report_of(state).safeguards, find_problems(state))
     assert (delivery.severity, "apprise on c" in delivery.what) == ("warning", True)
-    assert (rejection.severity, rejection.remedy) == ("warning", "leader quorum --ssh USER@b")
+    assert (rejection.severity, rejection.remedy) == (
+        "warning",
+        "run on any node: leader quorum --ssh USER@b",
+    )
 
 
 @pytest.mark.parametrize("field", ["storage_problem", "limit_warning"])
