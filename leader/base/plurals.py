@@ -15,6 +15,11 @@ def format_server_share(count: int, total: int, verb: str) -> str:
     return f"{count} of {format_count(total, 'Redis server')} {verb}{'s' if total == 1 else ''}"
 
 
+def format_spare_servers(count: int) -> str:
+    """Say how many more Redis servers the majority can do without: "1 to spare" or "none to spare"."""
+    return f"{count if count > 0 else 'none'} to spare"
+
+
 def list_names(names: Sequence[str]) -> str:
     """Format names as a short list, such as "a, b, c and 2 more"."""
     more = len(names) - MAX_LISTED_NAMES

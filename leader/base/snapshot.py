@@ -170,7 +170,7 @@ def describe_clock_skew(ahead_s: Mapping[str, int | None], tolerance_s: int = MA
 class NodePauseView:
     """The details of a pause, during which a node may not lead.
 
-    `by` is the requester's uid and pid, and `since` is in UTC. `remaining_ms` is None for an unlimited pause.
+    `by` is the requester's user name, and `since` is in UTC. `remaining_ms` is None for an unlimited pause.
     """
 
     reason: str

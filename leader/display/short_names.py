@@ -14,9 +14,8 @@ from functools import lru_cache
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, node_details
 from leader.display.table import EMPTY_VALUE, StyledText
+from leader.model.node_names import has_domain, host_names
 
-MAX_PLAIN_NAME_CHARS = 14
-"""A name with one dot, such as `web.prod`, is taken for a host and its domain only if it is longer."""
 SERVER_ADDRESS = r"(.+)(:\d+)(/\d+)"
 NAME_IN_TEXT = r"(?<![\w.@/-])(?<!--to )(?<!ssh )(?<!forget )(?<!logs )[\w.-]*\w(?::\d+/\d+)?"
 """A whole word or a server's address, unless it is a command's argument or part of a path or a URL."""
@@ -29,7 +28,7 @@ class ShortNames:
 
     def __init__(self, nodes: Iterable[str] = (), servers: Sequence[str] = ()) -> None:
         names = set(filter(None, nodes))
-        self._host_counts = Counter(host for name in names for host in _host_names(name))
+        self._host_counts = Counter(host for name in names for host in host_names(name))
         self._nodes = {name: self._without_domain(name, own_count=1) for name in names}
         self._servers = _server_names(servers, keeps_port=False)
         in_text = self._nodes | _server_names(servers, keeps_port=True)
@@ -75,26 +74,11 @@ class ShortNames:
 
     def _without_domain(self, name: str, own_count: int) -> str:
         """Keep as many labels as tell a node from the others: `web1.eu` beside `web1.us.example.com`."""
-        hosts = _host_names(name)
+        hosts = host_names(name)
         return printable(next((host for host in hosts if self._host_counts[host] <= own_count), name))
 
 
 _cached_names = lru_cache(maxsize=4)(ShortNames)
-
-
-def _has_domain(name: str) -> bool:
-    """Return whether a name looks like a fully qualified host name, unlike `10.0.1.23` and `web.1`."""
-    host, *domain = name.split(".")
-    is_long = len(domain) > 1 or len(name) > MAX_PLAIN_NAME_CHARS
-    return bool(host and domain) and is_long and domain[-1][:1].isalpha()
-
-
-def _host_names(name: str) -> list[str]:
-    """Return what a node could be called, shortest first: `a`, `a.example` and `a.example.com`."""
-    if not _has_domain(name):
-        return [name]
-    labels = name.split(".")
-    return [".".join(labels[: count + 1]) for count in range(len(labels))]
 
 
 def _server_names(names: Sequence[str], *, keeps_port: bool) -> dict[str, str]:
@@ -107,7 +91,7 @@ def _server_names(names: Sequence[str], *, keeps_port: bool) -> dict[str, str]:
     addresses = [found for found in matches if found]
     hosts, ports, databases = ({found[group] for found in addresses} for group in (1, 2, 3))
     domain = ""
-    if len(hosts) > 1 and all(map(_has_domain, hosts)):
+    if len(hosts) > 1 and all(map(has_domain, hosts)):
         shared_end = _common_prefix([host[::-1] for host in hosts])[::-1]
         domain = "".join(shared_end.partition(".")[1:])
     has_port = keeps_port or len(ports) > 1 or len(hosts) == 1

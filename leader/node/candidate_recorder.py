@@ -1,11 +1,15 @@
-"""The shared record of the known candidates. Every node keeps it up to date, since any may be the last."""
+"""The shared records of the known candidates and of the forgotten nodes.
+
+Every node keeps the candidates up to date, since any may be the last.
+"""
 
 from typing import Any
 
 from leader.base import clock
-from leader.base.durations import MILLISECOND_NS, SECOND_NS
+from leader.base.durations import MILLISECOND_NS, SECOND_MS, SECOND_NS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.base.snapshot import MAX_CLOCK_SKEW_S
 from leader.base.validators import clamp_int, require_name
 from leader.membership.entry import HOSTS_SERVER, NodeRegistryEntry
 from leader.membership.registry import NodeRegistry
@@ -33,6 +37,7 @@ class CandidateRecorder:
         self._registry = registry
         self._lease_ns = lease_ns
         self._table = records.table(KNOWN_CANDIDATES_SCHEMA)
+        self._forgotten = records.table(FORGOTTEN_NODES_SCHEMA)
 
     @property
     def known(self) -> KnownCandidates:
@@ -43,8 +48,23 @@ class CandidateRecorder:
         """Return whether a node is a known candidate of any election."""
         return any(node in candidates for candidates in self.known.values())
 
+    def stopped_nodes(self) -> dict[str, int]:
+        """Return the time since each node left the registry, unless it has been forgotten since.
+
+        A stop and `leader forget` leave the same mark there. A forgotten node that joins again and then
+        stops is listed, because its new mark is later than the record of `forget`.
+        """
+        registered, now_ms = self._registry.nodes(), clock.wall_ms()
+        return {
+            node: ms_ago
+            for node, ms_ago in self._registry.last_seen_ms_ago(clock.now_ns()).items()
+            if node not in registered
+            and now_ms - ms_ago > self._forgotten.get(node, 0) + MAX_CLOCK_SKEW_S * SECOND_MS
+        }
+
     def forget(self, node: str) -> None:
-        """Stop expecting a node back."""
+        """Stop expecting a node back, and stop listing it."""
+        self._forgotten.put(node, clock.wall_ms())
         known = self.known.items()
         self._put({election: {n: nodes[n] for n in nodes if n != node} for election, nodes in known})
 
@@ -93,3 +113,7 @@ KNOWN_CANDIDATES_SCHEMA: ReplicatedTableSchema[KnownCandidates] = ReplicatedTabl
     lambda known: {"elections": known},
     _decode,
 )
+FORGOTTEN_NODES_SCHEMA: ReplicatedTableSchema[int] = ReplicatedTableSchema(
+    "forgotten-nodes", 100, 100, int, clamp_int
+)
+"""The Unix time of each node's last `leader forget`."""

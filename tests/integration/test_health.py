@@ -49,7 +49,7 @@ def test_health_is_ok_on_leader_and_follower(cluster: Cluster) -> None:
     """Both name the leader and the quorum's state, with performance data."""
     leader = cluster.settle()
     for node, who in ((leader, "this node"), (cluster.others(leader)[0], leader.name)):
-        start = f"LEADER OK - default: {who} leads; 3 of 3 Redis servers respond; 1 more may fail | "
+        start = f"LEADER OK - default: {who} leads; 3 of 3 Redis servers respond; 1 to spare | "
         assert " leaderless=0;;0;0;1 " in wait_for_health(node, OK, start)
         until(lambda node=node: node.query("health", "default").code == OK, "the named election is OK")
 

@@ -21,7 +21,7 @@ pytestmark = [
 ]
 TIMEOUT_S, POLL_S = 300, 1
 MESSAGES = "/var/lib/leader/messages"
-SPARE_SERVER = "1 more may fail"
+SPARE_SERVER = "1 to spare"
 NEW_ADDRESS = ADDRESSES[4]
 
 
@@ -42,10 +42,10 @@ def quick_start_cluster(deb: Path, count: int = 3) -> Iterator[list[Machine]]:
 
 
 def wait_for_spare_server(node: Machine) -> None:
-    """Wait until `leader status` on a terminal says that a Redis server may fail."""
+    """Wait until `leader status` on a terminal says that a Redis server is to spare."""
     until(
         lambda: SPARE_SERVER in node.run("script -qefc 'leader status' /dev/null").output,
-        "a server may fail",
+        "a server is to spare",
         TIMEOUT_S,
         poll_s=POLL_S,
     )

@@ -51,7 +51,7 @@ def test_status_shows_no_vote_from_before_a_restart(cluster, delay_s):
     assert node.output_of("leader status default").count("for web1") == 2
     status = node.output_of("leader status")
     assert "cannot vote yet" in status
-    assert "may fail" not in status
+    assert "to spare" not in status
     _, *rows = status.partition("VOTES")[2].splitlines()
     assert [row.split()[1] for row in rows[:3]] == ["no", "yes", "yes"]
     assert node.get("/v1/status")["tolerates"] == 1
@@ -85,5 +85,5 @@ def test_reconnect_without_a_restart_causes_no_warning(cluster, command, client_
         cluster.servers[0].execute("CLIENT", "KILL", "TYPE", client_type)
     for _ in range(20):
         assert node.problems() == []
-        assert "1 more may fail" in node.output_of(command)
+        assert "1 to spare" in node.output_of(command)
         cluster.wait(seconds=0.2)

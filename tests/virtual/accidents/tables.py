@@ -361,7 +361,7 @@ def rolling_reboot(cluster):
         cluster.wait(seconds=30)
         machine.boot()
         machine.output_of("leader resume")
-        cluster.wait_for(lambda: "1 more may fail" in cluster.leader().output_of("leader status"))
+        cluster.wait_for(lambda: "1 to spare" in cluster.leader().output_of("leader status"))
 
 
 @routine
