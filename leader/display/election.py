@@ -10,8 +10,9 @@ from leader.base.snapshot import (
     NodeView,
     ServerLeaseView,
 )
-from leader.display.formatting import cell, format_age, short_duration
+from leader.display.formatting import cell, format_age, piped_only_cell, short_duration
 from leader.display.local_time import time_cell
+from leader.display.short_names import ShortNames
 from leader.display.status import NodeEligibilityState, node_state, section, summary_lines
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
 from leader.election.rules.successors import rank_key
@@ -24,14 +25,15 @@ def election_report(
     view: ClusterStatusView, election: ElectionView, leaderships: Iterable[LeadershipPeriodView] = ()
 ) -> list[OutputPart]:
     """Build the report on one election: leader, this node's role, votes, candidates and history."""
+    names = ShortNames.of(view)
     return [
-        _leader_line(election),
-        time_cell(_describe_role(view.node, election)),
+        names.in_cell(_leader_line(election)),
+        names.in_cell(time_cell(_describe_role(view.node, election))),
         *(cell(message) for message in _describe_takeover(view, election)),
         *summary_lines(view),
         *section(vote_table(view, election)),
         *section(candidate_table(view, election)),
-        *section(transition_table(election.election, leaderships)),
+        *section(transition_table(election.election, leaderships, names)),
     ]
 
 
@@ -47,22 +49,23 @@ def vote_table(view: ClusterStatusView, election: ElectionView) -> TableData:
         TableColumn("VOTE", min_width=10),
         TableColumn("PROBLEM", is_note=True),
     )
+    names = ShortNames.of(view)
     for vote in election.votes:
         table.add_row(
-            cell(vote.instance),
+            names.server_cell(vote.instance),
             cell(vote.state),
-            cell(vote.holder),
+            names.node_cell(vote.holder),
             cell(str(vote.term) if vote.term else ""),
             cell(short_duration(vote.standing_ms) if vote.state != "unknown" else ""),
-            cell(_vote(vote, view.node), "green" if vote.granted else ""),
-            cell(problems.get(vote.instance, ""), "red"),
+            names.in_cell(cell(_vote(vote, view.node), "green" if vote.granted else "")),
+            names.in_cell(cell(problems.get(vote.instance, ""), "red")),
         )
     return table
 
 
 def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableData:
     """Build a table of the nodes in the order they would become leader, noting why any is ineligible."""
-    name = election.election
+    name, names = election.election, ShortNames.of(view)
     candidates = [node for node in view.nodes if name in node.priority]
     candidates.sort(
         key=lambda node: rank_key(
@@ -79,18 +82,21 @@ def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableDat
     )
     for rank, node in enumerate(candidates, 1):
         leads, reason = node.name == election.leader, ineligibility_reason(view, election, node)
+        cron_fault = node.reason if _has_cron_fault(node, name) else ""
         table.add_row(
             cell(str(rank)),
-            cell(node.name, "bold" if node.name == view.node else ""),
+            names.node_cell(node.name, "bold" if node.name == view.node else ""),
             cell(str(node.priority[name])),
             cell(format_age(node.seen_ms_ago)),
             cell(*(("leads", "bold green") if leads else ("no", "yellow") if reason else ("yes", ""))),
-            time_cell(("" if leads else reason) or (node.reason if _has_cron_fault(node, name) else "")),
+            names.in_cell(time_cell(("" if leads else reason) or cron_fault)),
         )
     return table
 
 
-def transition_table(election: str, leaderships: Iterable[LeadershipPeriodView]) -> TableData:
+def transition_table(
+    election: str, leaderships: Iterable[LeadershipPeriodView], names: ShortNames
+) -> TableData:
     """Build a table of the election's recent leaderships and why each ended, newest first."""
     table = TableData(
         TableColumn("LEADER", min_width=8),
@@ -106,13 +112,13 @@ def transition_table(election: str, leaderships: Iterable[LeadershipPeriodView])
     ]:
         is_ongoing = not leadership.ended
         table.add_row(
-            cell(leadership.node, "bold green" if is_ongoing else ""),
+            names.node_cell(leadership.node, "bold green" if is_ongoing else ""),
             time_cell(leadership.began),
             cell(short_duration(leadership.lasted_ms)),
             cell(leadership.cause or ("not yet" if is_ongoing else "")),
             cell("" if leadership.gap_ms is None else f"for {short_duration(leadership.gap_ms)}"),
-            cell(str(leadership.term)),
-            time_cell(leadership.reason),
+            piped_only_cell(str(leadership.term)),
+            names.in_cell(time_cell(leadership.reason)),
         )
     return table
 

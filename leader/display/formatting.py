@@ -6,6 +6,8 @@ from leader.base.durations import HOUR_MS, MINUTE_MS, SECOND_MS, format_duration
 from leader.base.plurals import list_names
 from leader.base.sanitize import printable
 from leader.base.snapshot import ElectionView
+from leader.base.versions import is_same_version
+from leader.display.short_names import ShortNames
 from leader.display.table import EMPTY_VALUE, StyledText
 
 TENTHS_BELOW_MS = 10 * SECOND_MS
@@ -77,10 +79,22 @@ def cell(text: str, style: str = "") -> StyledText:
     return StyledText(printable(text) or EMPTY_VALUE, style)
 
 
-def leader_cell(election: ElectionView) -> StyledText:
+def piped_only_cell(text: str) -> StyledText:
+    """Create a cell for scripts. A terminal and the page drop an optional column of such cells."""
+    return StyledText(EMPTY_VALUE, piped_text=printable(text))
+
+
+def short_version(version: str, own_version: str) -> str:
+    """Leave out a version's build number, unless only that tells it from this node's version."""
+    release = version.partition(".post")[0]
+    is_other_build = is_same_version(release, own_version) and not is_same_version(version, own_version)
+    return version if is_other_build else release
+
+
+def leader_cell(election: ElectionView, names: ShortNames | None = None) -> StyledText:
     """Return a cell with the leader's name, `nobody` or `unknown`."""
     if election.leader:
-        return cell(election.leader, "bold green")
+        return (names or ShortNames()).node_cell(election.leader, "bold green")
     return cell("unknown", "bold yellow") if election.unknown else cell("nobody", "bold red")
 
 

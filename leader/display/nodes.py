@@ -107,6 +107,14 @@ class NodePresenter(NamedTuple):
                 return StyledText(f"{leads}, {state}" if self.led_elections else state.value, "bold yellow")
         return self.state_cell()
 
+    def describe(self) -> str:
+        """Return a sentence with the node and its `reason`, such as "web1 is paused by root: new kernel"."""
+        if self.state is NodeState.PAUSED:
+            return f"{self.short_name} is paused {self.reason}".rstrip()
+        if self.state in (NodeState.NO_CRON, NodeState.CRON_FAULT):  # their reasons name the node
+            return self.reason
+        return f"{self.short_name}: {self.reason}"
+
     def reason_cell(self) -> StyledText:
         """Return the reason, or `-`."""
         return cell(self.reason, self.style)
@@ -166,6 +174,25 @@ def most_relevant(nodes: Sequence[NodePresenter], max_count: int) -> list[NodePr
     return sorted(nodes, key=rank)[:max_count]
 
 
+def count_hidden_nodes(
+    view: ClusterStatusView, nodes: Sequence[NodePresenter], shown: Sequence[NodePresenter]
+) -> StyledText:
+    """Count the nodes beyond those that are shown, as in "9 more, 2 with a problem; 40 stopped"; or ""."""
+    names = {node.name for node in shown}
+    hidden = [node for node in nodes if node.name not in names]
+    running = running_nodes(hidden)
+    faulty = sum(node.has_fault for node in running)
+    stopped = len(hidden) - len(running) + unlisted_stopped_count(view)
+    parts = []
+    if running:
+        remark = f", {faulty} with a problem" if faulty else ", all fine" if view.tolerates >= 0 else ""
+        parts.append(f"{len(running)} more{remark}")
+    if stopped:
+        is_any_shown = len(running_nodes(shown)) < len(shown)
+        parts.append(f"{stopped}{' more' * is_any_shown} stopped")
+    return StyledText("; ".join(parts), "yellow" if faulty else NOTE_STYLE)
+
+
 def running_nodes(nodes: Iterable[NodePresenter]) -> list[NodePresenter]:
     """Return the nodes that a count such as "2 of 3 ready" covers: all but the stopped ones."""
     return [node for node in nodes if node.state is not NodeState.STOPPED]
@@ -181,6 +208,7 @@ def _find_state(view: ClusterStatusView, node: NodeView, faults: NodeFaultView) 
         return NodeState.SILENT, ""
     has_full_disk = bool(faults.disk_fault) or faults.cron_fault == CronReadiness.NO_SPACE
     disk_reason = f"its disk {faults.disk_fault}" if faults.disk_fault else node.reason
+    no_cron = CronReadiness.NO_DAEMON.describe(node.name, election="")
     # The status has no fields for a rejection and a move, only these prefixes. Any other reason of a node
     # that is neither paused nor unfit is about its cron.
     checks = (
@@ -189,7 +217,7 @@ def _find_state(view: ClusterStatusView, node: NodeView, faults: NodeFaultView) 
         (node.reason.startswith(MOVED_REASON), NodeState.MOVED, node.reason),
         (not node.fit, NodeState.UNFIT, node.reason),
         (not node.sees_majority, NodeState.CUT_OFF, "it cannot reach a majority of the Redis servers"),
-        (faults.cron_fault == CronReadiness.NO_DAEMON, NodeState.NO_CRON, node.reason),
+        (faults.cron_fault == CronReadiness.NO_DAEMON, NodeState.NO_CRON, node.reason or no_cron),
         (node.reason and faults.cron_fault != CronReadiness.NO_SPACE, NodeState.CRON_FAULT, node.reason),
         (has_full_disk, NodeState.DISK_FULL, disk_reason),
         (

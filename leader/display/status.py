@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from leader.base.durations import format_duration
 from leader.base.plurals import format_server_share
+from leader.base.sanitize import printable
 from leader.base.snapshot import (
     MOVED_REASON,
     REJECTED_REASON,
@@ -25,24 +26,30 @@ from leader.display.formatting import (
     describe_leaderless,
     format_age,
     leader_cell,
+    piped_only_cell,
     role_cell,
     short_duration,
+    short_version,
 )
 from leader.display.local_time import time_cell
+from leader.display.nodes import NodePresenter, NodeState, describe_nodes, unlisted_stopped_count
+from leader.display.servers import describe_server_states
+from leader.display.short_names import ShortNames
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
 
+EMPTY = cell("")
 MAX_SILENT_ROWS = 20
 """The table of nodes shows only the most recently seen. Crashed replicas can leave a thousand names."""
 
 
 def status_report(view: ClusterStatusView) -> list[OutputPart]:
-    """Build the report on elections, Redis servers and nodes as one node sees them."""
+    """Build the piped report on elections, Redis servers and nodes as one node sees them."""
     return [
         headline(view),
         *summary_lines(view),
         *section(election_table(view)),
         *section(instance_table(view)),
-        *section(node_table(view)),
+        *section(node_table(view, is_piped=True)),
     ]
 
 
@@ -52,13 +59,13 @@ def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     A warning appears if this node is paused or fails its health check. Clock skew between nodes
     and a possibly mistyped cluster name also cause warnings.
     """
-    lines: list[OutputPart] = [quorum_line(view)]
+    lines = [quorum_line(view)]
     if view.pause:
         lines.append(time_cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
         fault = "cannot lead" if view.unfit.startswith(MOVED_REASON) else "fails its health check"
         lines.append(cell(f"this node, {view.node}, {fault}: {view.unfit}", "bold yellow"))
-    return [*lines, *cluster_notes(view)]
+    return [*map(ShortNames.of(view).in_cell, lines), *cluster_notes(view)]
 
 
 def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
@@ -77,7 +84,7 @@ def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
                 "yellow",
             )
         )
-    return lines
+    return list(map(ShortNames.of(view).in_cell, lines))
 
 
 def section(table: TableData) -> Iterable[OutputPart]:
@@ -88,20 +95,20 @@ def section(table: TableData) -> Iterable[OutputPart]:
 def headline(view: ClusterStatusView) -> StyledText:
     """Return the first line of the status report.
 
-    It shows the cluster and node names, lease duration, configuration generation, pending configuration
-    changes and software version.
+    It shows the cluster and node names, lease duration, pending configuration changes and software version.
+    Only a pipe also gets the configuration's generation and the build number.
     """
+    start = f"cluster {view.cluster}, node {view.node}: lease {format_duration(view.lease_ms)}"
     changes = f" ({view.changes})" if view.changes else ""
-    return cell(
-        f"cluster {view.cluster}, node {view.node}: lease {format_duration(view.lease_ms)}, "
-        f"generation {view.generation}{changes}, leader {view.version}"
-    )
+    text = f"{start}{changes}, leader {short_version(view.version, view.version)}"
+    piped_text = f"{start}, generation {view.generation}{changes}, leader {view.version}"
+    return StyledText(printable(ShortNames.of(view).in_text(text)), piped_text=printable(piped_text))
 
 
 def quorum_line(view: ClusterStatusView) -> StyledText:
     """Summarize the Redis servers and the elections in one line.
 
-    It says whether a majority of the Redis servers is available, how many more may fail, and which
+    It says whether a majority of the Redis servers is available, how many are to spare, and which
     elections have no leader.
     """
     servers = describe_servers(view) + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
@@ -112,7 +119,7 @@ def quorum_line(view: ClusterStatusView) -> StyledText:
 
 
 def describe_servers(view: ClusterStatusView) -> str:
-    """Say how many Redis servers respond, and how many more may fail once all of those can vote."""
+    """Say how many Redis servers respond, and how many are to spare once all of those can vote."""
     starting = view.starting_servers()
     if not starting or view.tolerates < 0:
         return view.verdict
@@ -140,15 +147,16 @@ def election_table(view: ClusterStatusView) -> TableData:
         TableColumn("LEASE LEFT", rank=2),
         TableColumn("REMARK", is_note=True),
     )
+    names = ShortNames.of(view)
     for election in view.elections:
         table.add_row(
             cell(election.election),
-            leader_cell(election),
-            cell(str(election.term)),
+            leader_cell(election, names),
+            piped_only_cell(str(election.term)),
             role_cell(election.role),
             cell(short_duration(election.since_ms)),
             cell(short_duration(election.remaining_ms) if election.role is ElectionRole.HOLDER else ""),
-            time_cell(remark(election)),
+            names.in_cell(time_cell(remark(election))),
         )
     return table
 
@@ -169,17 +177,17 @@ def instance_table(view: ClusterStatusView) -> TableData:
         TableColumn("VERSION", rank=4, piped_title="SERVER"),
         TableColumn("PROBLEM", is_note=True),
     )
-    starting = view.starting_servers()
-    for instance in view.instances:
-        votes = instance.votes and instance.name not in starting
+    names = ShortNames.of(view)
+    for presenter in describe_server_states(view):
+        instance = presenter.server
         table.add_row(
-            cell(instance.name, "red" if instance.problem else ""),
-            cell(*(("yes", "green") if votes else ("no", "bold red"))),
+            names.server_cell(instance.name, "red" if instance.problem else ""),
+            cell(*(("yes", "green") if presenter.can_vote else ("no", "bold red"))),
             cell(_round_trip(instance.round_trip_ms)),
             cell(_round_trip(instance.round_trip_p99_ms)),
             cell(format_age(instance.answered_ms_ago)),
             cell(instance.server),
-            cell(instance.problem, "red"),
+            names.in_cell(cell(instance.problem, "red")),
         )
     return table
 
@@ -192,7 +200,7 @@ def _round_trip(milliseconds: float | None) -> str:
 
 
 class NodeEligibilityState(StrEnum):
-    """Whether a node is eligible to become leader (READY) or, if not, the reason.
+    """The values of the piped table's STATE, which scripts rely on. The screens show a `NodeState`.
 
     If several reasons apply, the one listed first is shown.
     """
@@ -205,10 +213,11 @@ class NodeEligibilityState(StrEnum):
     READY = "ready"
 
 
-def node_table(view: ClusterStatusView) -> TableData:
+def node_table(view: ClusterStatusView, *, is_piped: bool = False) -> TableData:
     """Build a table of the cluster's nodes and their roles.
 
     If there are several elections, each row lists the elections that the node leads instead of a role.
+    A pipe gets no stopped nodes, and only the states of `NodeEligibilityState`.
     """
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
@@ -226,21 +235,29 @@ def node_table(view: ClusterStatusView) -> TableData:
     )
     silent = sorted((n for n in view.nodes if n.seen_ms_ago >= view.lease_ms), key=lambda n: n.seen_ms_ago)
     hidden = {node.name for node in silent[MAX_SILENT_ROWS:] if node.name != view.node}
-    for node in (each for each in view.nodes if each.name not in hidden):
+    for node in describe_nodes(view):
+        entry = node.entry
+        if entry is None and not is_piped:
+            last_seen = cell(format_age(node.seen_ms_ago), node.style)
+            table.add_row(node.name_cell(), EMPTY, node.state_cell(), EMPTY, last_seen, *[EMPTY] * 5)
+        if entry is None or node.name in hidden:
+            continue
         table.add_row(
-            cell(node.name, "bold" if node.name == view.node else ""),
-            _led_elections_cell(node.roles) if several else role_cell(node.roles.get(only, "")),
-            state_cell(node, view.lease_ms),
-            cell(_priority_range(node.priority)),
+            node.name_cell(),
+            _led_elections_cell(node, entry.roles) if several else role_cell(entry.roles.get(only, "")),
+            cell(node_state(entry, view.lease_ms)) if is_piped else node.state_cell(),
+            cell(_priority_range(entry.priority)),
             cell(format_age(node.seen_ms_ago)),
-            cell(node.version),
-            *_vitals(node.vitals),
-            time_cell(node.reason, "yellow"),
+            cell(entry.version if is_piped else short_version(entry.version, view.version)),
+            *_vitals(entry.vitals),
+            cell(entry.reason) if is_piped else node.reason_cell(),
         )
     if hidden:
         remark = cell("`leader status --json` lists them", "dim")
         state = cell(NodeEligibilityState.SILENT, "dim")
-        table.add_row(cell(f"{len(hidden)} more", "dim"), cell(""), state, *[cell("")] * 6, remark)
+        table.add_row(cell(f"{len(hidden)} more", "dim"), EMPTY, state, *[EMPTY] * 6, remark)
+    if (count := unlisted_stopped_count(view)) and not is_piped:
+        table.add_row(cell(f"{count} more", "dim"), EMPTY, cell(NodeState.STOPPED, "dim"), *[EMPTY] * 7)
     return table
 
 
@@ -258,21 +275,15 @@ def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
     return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
 
 
-def state_cell(node: NodeView, lease_ms: int) -> StyledText:
-    """Return a cell with the node's state, highlighted unless it is ready."""
-    state = node_state(node, lease_ms)
-    return cell(state, "" if state is NodeEligibilityState.READY else "yellow")
-
-
 def is_observer(roles: Mapping[str, str]) -> bool:
     """Return whether a node with these roles only observes in all its elections."""
     return set(roles.values()) == {ElectionRole.OBSERVER}
 
 
-def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
+def _led_elections_cell(node: NodePresenter, roles: Mapping[str, str]) -> StyledText:
     """Return a table cell listing the elections that a node leads, or `observer` if it can never lead."""
     led = [election for election, role in roles.items() if role == ElectionRole.HOLDER]
-    if is_observer(roles):
+    if node.is_observer:
         return cell("observer", "dim")
     number = f"{len(led)}: " if len(led) > 1 else ""
     return cell(number + ", ".join(led) if led else "", "bold green" if led else "")

@@ -35,7 +35,7 @@ RECENT_END_MS = 120_000
 loses them all at once."""
 
 RELEASED = "it was released"
-EXPIRED = "it was neither renewed nor released, and its node has not reported why"
+EXPIRED = "its node went silent, as after a crash or a network fault"
 DOWN = "its agent was down, and did not come back in time"
 UNSEEN = "its end was not observed: this node's agent was down, frozen, or had no majority"
 

@@ -12,4 +12,4 @@ def missing_status_lines(status: str) -> list[str]:
 
 
 def _without_names(text: str) -> str:
-    return re.sub(r"web\d( \(this node\))?", "NODE", text)
+    return re.sub(r"web\d", "NODE", text)

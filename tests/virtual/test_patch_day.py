@@ -39,7 +39,7 @@ def test_check_fails_until_a_restarted_server_can_vote(cluster):
     cluster.wait_for(lambda: "3 of 3 Redis servers respond" in following.output_of("leader status"))
     assert "cannot vote yet" in following.output_of("leader status")
     (line,) = failed_checks(following)
-    assert "may fail" in line
+    assert "to spare" in line
     cluster.wait_for(lambda: not failed_checks(following), within_s=20, step_s=0.1)
     following.power_off()
     cluster.wait(seconds=20)

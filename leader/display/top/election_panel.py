@@ -12,6 +12,7 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeriodView
 from leader.display.formatting import cell, has_only_default, leader_cell, whole_duration
 from leader.display.local_time import local_time
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.display.timeline import Period, PeriodKind, leadership_periods, led_for_ms
 from leader.display.top.frames import FRAME_COLUMNS, Frame
@@ -69,7 +70,8 @@ def _election_lines(
     has_names = len(view.elections) > 1
     name_width = max(MIN_NAME_WIDTH, (width - FIXED_WIDTH) // 2) if has_names else width // 3
     names = [shorten_name(each.election, name_width) + ": " if has_names else "" for each in elections]
-    leaders = [shorten_name(leader_cell(each).text, name_width) for each in elections]
+    short_names = ShortNames.of(view)
+    leaders = [short_names.node(each.leader, name_width) or leader_cell(each).text for each in elections]
     left_width = max(map(cell_len, names), default=0)
     state_end = left_width + max(map(cell_len, leaders), default=0) + STATE_WIDTH
     lines: list[ScreenLine] = []
@@ -140,13 +142,13 @@ def timeline(
     def column(at_ms: int) -> int:
         return max(0, min(length, (at_ms - start_ms) * length // (now_ms - start_ms)))
 
-    cells = [("?", "dim")] * length
+    cells, names = [("?", "dim")] * length, ShortNames.of(view, (period.node for period in periods))
     for period in periods:
         if period.until_ms >= start_ms:
             left = min(length - 1, column(period.since_ms))
             size = max(1, column(period.until_ms) - left)
             is_current = period.until_ms == now_ms and period.node == election.leader
-            text = _period_text(period, size, has_start=period.since_ms >= start_ms)
+            text = _period_text(period, size, names, has_start=period.since_ms >= start_ms)
             style = {PeriodKind.LED: "green" if is_current else "blue", PeriodKind.NOBODY: "red"}
             cells[left : left + size] = [(char, style.get(period.kind, "dim")) for char in text]
     parts = (
@@ -155,12 +157,12 @@ def timeline(
     return start, *parts, end
 
 
-def _period_text(period: Period, size: int, *, has_start: bool) -> str:
+def _period_text(period: Period, size: int, names: ShortNames, *, has_start: bool) -> str:
     """Return `size` characters of one column each. A label is left out unless it fits as a whole."""
     if period.kind is PeriodKind.UNKNOWN:
         return "?" * size
     if period.kind is PeriodKind.NOBODY:
         return (" no leader " if size > len("░ no leader ░") else "").center(size, "░")
-    name = shorten_name(period.node, max(MIN_NAME_WIDTH, size // 2))
+    name = names.node(period.node, max(MIN_NAME_WIDTH, size // 2))
     label = f"{name} " if cell_len(name) == len(name) < size - has_start else ""
     return ("┃" * has_start + label).ljust(size, "━" if period.kind is PeriodKind.LED else "?")

@@ -7,6 +7,7 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, LeadershipPeriodView
 from leader.display.formatting import has_only_default, leader_cell, short_duration, whole_duration
 from leader.display.local_time import with_local_times
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.display.timeline import led_for_ms
 from leader.display.top.layout import MIN_NAME_WIDTH
@@ -30,7 +31,7 @@ def lease_lines(
         if view.leader:
             yield (
                 name,
-                leader_cell(view)._replace(text=shorten_name(view.leader, name_width)),
+                leader_cell(view)._replace(text=ShortNames.of(agent).node(view.leader, name_width)),
                 *_lease(agent, view, leaderships),
             )
         elif agent.tolerates < 0:  # the verdict has the cause
@@ -93,7 +94,7 @@ def describe_vacancy(
     if may_lead and view.takeover_in_ms is not None:
         yield f"this node may take over in {short_duration(view.takeover_in_ms)}"
     elif view.reason:
-        yield with_local_times(view.reason)
+        yield ShortNames.of(agent).in_text(with_local_times(view.reason))
 
 
 def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:

@@ -1,11 +1,20 @@
 """The tiles in the web page's top box: the leader, the nodes and the Redis servers."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 
 from leader.base.plurals import MAX_LISTED_NAMES, list_names
-from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, NodeView
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.formatting import cell, has_only_default, leader_cell, short_duration
-from leader.display.status import NodeEligibilityState, is_observer, node_state
+from leader.display.nodes import (
+    NodePresenter,
+    NodeState,
+    count_hidden_nodes,
+    describe_nodes,
+    most_relevant,
+    running_nodes,
+)
+from leader.display.servers import describe_server_states
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.display.timeline import led_for_ms
 from leader.display.web.markup import Html, badge, element, styled
@@ -27,22 +36,21 @@ def _line(value: StyledText, remark: str = "") -> Html:
     return element("dd", styled("b", value), " ", styled("span", cell(remark, "dim")) if remark else "")
 
 
-def _badges(items: Sequence[StyledText]) -> Html:
-    """List nodes or servers, those with a fault first."""
-    shown = sorted(items, key=lambda item: not item.style)[:MAX_BADGES]
-    more = f"and {len(items) - len(shown)} more" if len(items) > len(shown) else ""
-    return element("dd", *map(badge, shown), more, class_="badges")
+def _badges(items: Iterable[StyledText], rest: str) -> Html:
+    """List nodes or servers. `rest` counts those that are left out."""
+    return element("dd", *map(badge, items), rest and f"and {rest}", class_="badges")
 
 
 def _leader_tile(view: ClusterStatusView, history: LeadershipHistoryView) -> Html:
+    short_names = ShortNames.of(view)
     if view.elections and has_only_default(view.elections):
         election = view.elections[0]
         duration_ms = led_for_ms(election, history.leaderships)
         remark = "" if duration_ms is None else f"leads for {short_duration(duration_ms)}"
-        return _tile("Leader", _line(leader_cell(election), remark))
+        return _tile("Leader", _line(leader_cell(election, short_names), remark))
     led: dict[StyledText, list[str]] = {}
     for election in sorted(view.elections, key=lambda each: bool(each.leader)):
-        led.setdefault(leader_cell(election), []).append(election.election)
+        led.setdefault(leader_cell(election, short_names), []).append(election.election)
     lines = [_line(leader, f"for {list_names(names)}") for leader, names in led.items()]
     if len(lines) > MAX_LISTED_NAMES:
         lines[MAX_LISTED_NAMES:] = [element("dd", f"and {len(lines) - MAX_LISTED_NAMES} more", class_="dim")]
@@ -52,26 +60,30 @@ def _leader_tile(view: ClusterStatusView, history: LeadershipHistoryView) -> Htm
 def _node_tile(view: ClusterStatusView) -> Html:
     if view.tolerates < 0:  # every other node would look silent
         return _tile("Nodes", _line(cell("unknown")))
-    nodes = [_describe_node(node, view.lease_ms) for node in view.nodes]
-    ready = sum(not node.style for node in nodes)
-    count = cell(f"{ready} of {len(nodes)}", "" if ready == len(nodes) else "yellow")
-    return _tile("Nodes", _line(count, "ready"), _badges(nodes))
+    nodes = describe_nodes(view)
+    total = len(running_nodes(nodes))
+    ready = total - sum(node.has_fault for node in nodes)
+    shown = most_relevant(nodes, MAX_BADGES)
+    badges = _badges(map(_node_badge, shown), count_hidden_nodes(view, nodes, shown).text)
+    return _tile(
+        "Nodes", _line(cell(f"{ready} of {total}", "" if ready == total else "yellow"), "ready"), badges
+    )
 
 
-def _describe_node(node: NodeView, lease_ms: int) -> StyledText:
-    state = node_state(node, lease_ms)
-    if state is not NodeEligibilityState.READY:
-        return cell(f"{node.name}: {state}", "yellow")
-    return cell(f"{node.name}: observer" if is_observer(node.roles) else node.name)
+def _node_badge(node: NodePresenter) -> StyledText:
+    if node.state is not NodeState.READY:
+        return cell(f"{node.short_name}: {node.state}", node.style)
+    return cell(f"{node.short_name}: observer" if node.is_observer else node.short_name)
 
 
 def _server_tile(view: ClusterStatusView) -> Html:
-    starting = view.starting_servers()
-    servers = [
-        cell(each.name) if each.votes and each.name not in starting else cell(f"{each.name}: no vote", "red")
-        for each in view.instances
-    ]
-    voting = sum(not server.style for server in servers)
+    servers = sorted(describe_server_states(view), key=lambda server: server.can_vote)
+    voting = sum(server.can_vote for server in servers)
     style = "red" if voting < view.majority else "yellow" if voting < len(servers) else ""
     count = cell(f"{voting} of {len(servers)}", style)
-    return _tile("Redis servers", _line(count, f"voting, {view.majority} needed"), _badges(servers))
+    badges = (
+        cell(each.short_name) if each.can_vote else cell(f"{each.short_name}: no vote", "red")
+        for each in servers[:MAX_BADGES]
+    )
+    more = f"{len(servers) - MAX_BADGES} more" if len(servers) > MAX_BADGES else ""
+    return _tile("Redis servers", _line(count, f"voting, {view.majority} needed"), _badges(badges, more))

@@ -6,11 +6,13 @@ from typing import Any
 from leader.base.snapshot import (
     NO_MAJORITY_SEEN,
     ClusterStatusView,
+    DetailedStatusView,
     ElectionRole,
     ElectionView,
     HostResourceUsage,
     JobView,
     LeadershipPeriodView,
+    NodeDetails,
     NodePauseView,
     NodeView,
     RedisServerView,
@@ -114,7 +116,7 @@ CLUSTER = ClusterStatusView(
     generation=3,
     majority=3,
     tolerates=1,
-    verdict="4 of 5 instances answer; 1 more may fail",
+    verdict="4 of 5 instances answer; 1 to spare",
     pause=None,
     unfit="",
     elections=(DEFAULT, REPORTS),
@@ -125,7 +127,7 @@ CLUSTER = ClusterStatusView(
     nodes=(node("web-1", "holder"), node("web-2", "candidate"), node("web-3", "candidate", 50)),
 )
 
-PAUSE = NodePauseView("kernel upgrade", "uid 0, pid 4711", "2026-11-25T07:30:00Z", 22 * 60_000)
+PAUSE = NodePauseView("kernel upgrade", "root", "2026-11-25T07:30:00Z", 22 * 60_000)
 PAST = (
     LeadershipPeriodView("default", TERM, "web-1", "2026-11-25T07:00:00Z", "", 720_000, "", "", None),
     LeadershipPeriodView("reports", 7, "web-7", "2026-11-25T06:00:00Z", "", 720_000, "", "", None),
@@ -166,7 +168,7 @@ def states(name: str) -> dict[str, str]:
 HEALTHY = replace(
     CLUSTER,
     tolerates=2,
-    verdict="5 of 5 instances answer; 2 more may fail",
+    verdict="5 of 5 instances answer; 2 to spare",
     elections=(
         UNANIMOUS,
         replace(UNANIMOUS, election="billing-export", leader="web-3", reason="web-3 leads"),
@@ -314,3 +316,27 @@ def large(elections: int, nodes: int) -> ClusterStatusView:
             for number in range(nodes)
         ),
     )
+
+
+def detailed(view: ClusterStatusView, details: NodeDetails) -> DetailedStatusView:
+    """Return a status as a verdict has it."""
+    return DetailedStatusView(**vars(view) | {"node_details": details})
+
+
+def three_machines(hosts: list[str]) -> ClusterStatusView:
+    """Build a healthy cluster with a Redis server on each node. The first leads, as the second sees it."""
+    servers = [f"{host}:7380/0" for host in hosts]
+    votes = tuple(vote(server, holder=hosts[0]) for server in servers)
+    return replace(
+        CLUSTER,
+        node=hosts[1],
+        majority=2,
+        verdict="3 of 3 Redis servers respond; 1 to spare",
+        elections=(replace(DEFAULT, leader=hosts[0], reason=f"{hosts[0]} leads", votes=votes),),
+        instances=tuple(map(instance, servers)),
+        nodes=tuple(node(host, "holder" if host == hosts[0] else "candidate") for host in hosts),
+    )
+
+
+AWS_HOSTS = [f"ip-10-0-{subnet}-23.eu-west-1.compute.internal" for subnet in (1, 2, 3)]
+AWS = three_machines(AWS_HOSTS)

@@ -14,16 +14,11 @@ from leader.base.snapshot import (
 )
 from leader.display.decode import read_agent
 from leader.display.nodes import describe_nodes, most_relevant, unlisted_stopped_count
-from tests.unit.display.examples import CLUSTER, UNANIMOUS, node
+from tests.unit.display.examples import CLUSTER, UNANIMOUS, detailed, node
 
 THREE = replace(CLUSTER, elections=(UNANIMOUS,))
 NO_CRON = "cron is not running on web-3"
 STOPPED = NodeDetails(stopped=(StoppedNodeView("web-0", 7_200_000),), stopped_count=1)
-
-
-def detailed(view, details: NodeDetails) -> DetailedStatusView:
-    """Return a status as a verdict has it."""
-    return DetailedStatusView(**vars(view) | {"node_details": details})
 
 
 def with_third_node(entry: dict, faults: dict) -> DetailedStatusView:

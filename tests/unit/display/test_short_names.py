@@ -7,8 +7,8 @@ import pytest
 from leader.display.formatting import cell
 from leader.display.short_names import ShortNames
 from leader.display.table import format_plain
+from tests.unit.display.examples import AWS_HOSTS as HOSTS
 
-HOSTS = [f"ip-10-0-{subnet}-23.eu-west-1.compute.internal" for subnet in (1, 2, 3)]
 AWS = ShortNames(HOSTS, [f"{host}:7380/0" for host in HOSTS])
 
 

@@ -28,7 +28,7 @@ LEADING = replace(PAST[0], election="reports", node="web-2")
 def status(view: ClusterStatusView, width: int | None) -> list[OutputPart]:
     """Build `leader status` for a terminal, or for a pipe if there is no width."""
     verdict = Verdict(view, report_from_status(view, (), (), 0))
-    return (terminal_status if width else piped_status)(verdict, (), None)
+    return terminal_status(verdict, (), None, size=(width, 24)) if width else piped_status(verdict, (), None)
 
 
 PAGES: dict[str, Callable[[int | None], list[OutputPart]]] = {

@@ -39,7 +39,7 @@ def test_status_reports_clock_skew_between_live_nodes() -> None:
 def test_status_verdict_names_leaderless_elections() -> None:
     """The first few are named, and the rest are counted."""
     vacant = tuple(replace(REPORTS, election=name) for name in "abcde")
-    assert "1 more may fail; nobody leads reports" in status_text().splitlines()[1]
+    assert "1 to spare; nobody leads reports" in status_text().splitlines()[1]
     assert (
         status_text(replace(CLUSTER, elections=vacant)).splitlines()[1].endswith("leads a, b, c and 2 more")
     )
@@ -48,7 +48,7 @@ def test_status_verdict_names_leaderless_elections() -> None:
 def test_status_header_shows_pause_of_this_node() -> None:
     """It gives the reason, user, start, remaining time and how to resume."""
     sentence = (
-        "this node, web-2, was paused by uid 0, pid 4711 at 2026-11-25T07:30:00Z "
+        "this node, web-2, was paused by root at 2026-11-25T07:30:00Z "
         "for 22m more, or until `leader resume`: kernel upgrade"
     )
     assert status_text(replace(CLUSTER, pause=PAUSE)).splitlines()[2] == sentence
