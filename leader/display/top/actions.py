@@ -12,6 +12,7 @@ from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.election import ineligibility_reason
 from leader.display.formatting import election_suffix
 from leader.display.job_list import JobStatusPresenter
+from leader.display.short_names import ShortNames
 from leader.display.top import dialogs
 from leader.display.top.following import DashboardAgentClient, fetch_safeguards_lost_by_pause
 from leader.fastpath import quote
@@ -44,15 +45,17 @@ class DashboardActions:
             return refusal
         await self.agent.check_allowed(f"/v1/elections/{quote(election.election)}/step-down")
         await self.confirm(dialogs.step_down_prompt(self.view, election))
-        successor = (await self.agent.step_down(election.election)).get("successor") or "another node"
-        return f"{successor} may lead{election_suffix(self.view.elections, election.election)} now"
+        successor = (await self.agent.step_down(election.election)).get("successor")
+        name = ShortNames.of(self.view).node(successor) if successor else "another node"
+        return f"{name} may lead{election_suffix(self.view.elections, election.election)} now"
 
     async def pause(self) -> str:
         """Keep this node from leading."""
         await self.agent.check_allowed("/v1/pause")
         await self.confirm(dialogs.pause_prompt(self.view, await fetch_safeguards_lost_by_pause(self.agent)))
         is_saved = (await self.agent.pause()).get("is_saved", True)
-        return f"{self.view.node} is paused{'' if is_saved else ' until its agent restarts'}; u resumes it"
+        period = "" if is_saved else " until its agent restarts"
+        return f"{dialogs.own_name(self.view)} is paused{period}; u resumes it"
 
     async def resume(self) -> str:
         """End this node's pause."""
@@ -60,8 +63,8 @@ class DashboardActions:
             await self.agent.check_allowed("/v1/resume")
             await self.confirm(dialogs.resume_prompt(self.view))
             if (await self.agent.resume()).get("resumed"):
-                return f"{self.view.node} may lead again"
-        return f"{self.view.node} is not paused"
+                return f"{dialogs.own_name(self.view)} may lead again"
+        return f"{dialogs.own_name(self.view)} is not paused"
 
     async def change_job(self, job: JobStatusPresenter | None, action: str) -> str:
         """Disable, enable or clear a job."""
@@ -74,7 +77,7 @@ class DashboardActions:
         await self.confirm(dialogs.job_prompt(job, action))
         response = await self.agent.job_action(name, job.status.election, action)
         result = {"disable": "disabled; x enables it", "enable": "enabled", "clear": "cleared"}[action]
-        return response.get("warning") or f"{name} is {result}"
+        return response.get("warning") or f"{job.displayed_name} is {result}"
 
     async def run_job(
         self, job: JobStatusPresenter | None, suspend: Callable[[], AbstractContextManager[None]]
@@ -87,15 +90,20 @@ class DashboardActions:
         await self.confirm(dialogs.job_prompt(job, "run"))
         # The call blocks on purpose: nothing may redraw the screen while the job writes to it.
         with suspend():
-            return f"leader job run {name} ended with exit code {self.agent.run_job(name, election)}"
+            code = self.agent.run_job(name, election)
+        return f"leader job run {job.displayed_name} ended with exit code {code}"
 
 
 def _step_down_refusal(view: ClusterStatusView, election: ElectionView) -> str:
     name, leader = election_suffix(view.elections, election.election), election.leader
     if election.role is not ElectionRole.HOLDER:
         nobody = f"who does is unknown: {election.unknown}" if election.unknown else "nobody does"
-        where = f"{leader} does: run `leader step-down{name}` there" if leader else nobody
-        return f"{view.node} does not lead{name}; {where}"
+        where = (
+            f"{ShortNames.of(view).node(leader)} does: run `leader step-down{name}` there"
+            if leader
+            else nobody
+        )
+        return f"{dialogs.own_name(view)} does not lead{name}; {where}"
     others = (node for node in view.nodes if node.name != view.node and election.election in node.priority)
     if all(ineligibility_reason(view, election, node) for node in others):
         return f"no other node can lead{name}; `leader step-down --force{name}` steps down anyway"
@@ -107,12 +115,12 @@ def _job_change_refusal(
 ) -> str:
     status = job.status
     if action == "disable" and is_untracked(status.lines):
-        return describe_untracked(status.job, "it cannot be disabled")
+        return describe_untracked(job.displayed_name, "it cannot be disabled")
     if view.tolerates < 0:
         return f"this node cannot {action} a job without a majority of the Redis servers"
     if action == "disable" and outdated_nodes:
-        nodes = list_names(list(outdated_nodes))
+        nodes = list_names(list(map(ShortNames.of(view).node, outdated_nodes)))
         return f"the older version of leader on {nodes} would still run a disabled job: upgrade it"
     if action == "clear" and not job.can_be_cleared:
-        return f"{status.job} has no alert to clear"
+        return f"{job.displayed_name} has no alert to clear"
     return ""

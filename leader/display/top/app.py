@@ -49,10 +49,8 @@ class TopApp(App[None]):
 Screen { background: ansi_default; color: ansi_default; }
 Static, Input { height: 1; background: ansi_default; color: ansi_default; }
 Input, Input:focus { border: none; padding: 0; display: none; }
-#header, #panels { height: 0; }
-#tables, #pane, #nodes, #runs { height: 1fr; }
-#pane { width: 1fr; }
-#job-runs { display: none; }
+#header, #panels, #lower-panels { height: 0; }
+#pane, #nodes, #runs { height: 1fr; }
 #nodes { display: none; margin: 1 0 0 0; }
 ModalScreen { background: ansi_default; }
 ConfirmationDialog { align: center middle; }
@@ -92,7 +90,7 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
         in_ascii: bool = False,
     ) -> None:
         super().__init__(ansi_color=True)
-        self.state = DashboardStateCache(agent.read_labels)
+        self.state = DashboardStateCache(agent.read_commands)
         self._agent, self._now, self._wall_ms = agent, now, wall_ms
         self._poller = DashboardAgentPoller(agent, self.state, now, self.draw, self._show_notification)
         self._more_filters = [AsciiOutputFilter()] if in_ascii else []

@@ -16,16 +16,22 @@ from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.formatting import election_suffix
 from leader.display.job_list import RUN_MARKS_LEGEND, JobStatusPresenter
 from leader.display.safeguards import safeguard_table
+from leader.display.short_names import ShortNames
 from leader.display.terminal import TerminalReportRenderer
 from leader.display.top import key_hints
 from leader.display.top.widgets import update_if_changed
 from leader.problems.safeguards import Safeguard, SafeguardReport
 
 
+def own_name(view: ClusterStatusView) -> str:
+    """Return this node's short name."""
+    return ShortNames.of(view).node(view.node)
+
+
 def step_down_prompt(view: ClusterStatusView, election: ElectionView) -> str:
     """Return the confirmation prompt for stepping down."""
     return (
-        f"{view.node} hands{election_suffix(view.elections, election.election)} over to the best-ranked "
+        f"{own_name(view)} hands{election_suffix(view.elections, election.election)} over to the best-ranked "
         "other candidate. Jobs that run only while it leads are stopped first, "
         "and for one lease it does not contend."
     )
@@ -36,17 +42,17 @@ def pause_prompt(view: ClusterStatusView, lost: Iterable[Safeguard]) -> str:
     led = [election.election for election in view.elections if election.role is ElectionRole.HOLDER]
     hand_over = f"hands over{election_suffix(view.elections, *led)}, and " if led else ""
     warnings = "".join(f"\n\nWarning: with this pause, {safeguard.describe()}." for safeguard in lost)
-    return f"{view.node} {hand_over}leads nothing until it is resumed, also after a restart.{warnings}"
+    return f"{own_name(view)} {hand_over}leads nothing until it is resumed, also after a restart.{warnings}"
 
 
 def resume_prompt(view: ClusterStatusView) -> str:
     """Return the confirmation prompt for resuming this node."""
-    return f"{view.node} may lead again, and contends by its priority."
+    return f"{own_name(view)} may lead again, and contends by its priority."
 
 
 def job_prompt(job: JobStatusPresenter, action: str) -> str:
     """Return the confirmation prompt for running, disabling, enabling or clearing a job."""
-    name = f"{job.status.job} ({job.label.text})" if job.label and job.label.text else job.status.job
+    name = f"{job.displayed_name} ({job.command})" if job.command else job.displayed_name
     prompts = {
         "run": f"Run {name} now on this node? Its output replaces this screen until it ends.",
         "disable": f"Disable {name}? All nodes skip its scheduled runs until it is enabled.",

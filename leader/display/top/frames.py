@@ -8,7 +8,7 @@ from rich.cells import cell_len
 
 from leader.display.table import GAP, StyledText
 from leader.display.terminal import truncate
-from leader.display.top.lines import ScreenLine, clip, line_width
+from leader.display.top.lines import ScreenLine, clip, line_width, wrap
 
 FRAME_ROWS, FRAME_COLUMNS = 2, 4
 """A frame's columns include a space on each side of the content."""
@@ -55,6 +55,16 @@ def _edge(corners: str, heading: ScreenLine, note: StyledText, width: int, style
 def side_by_side(left: Iterable[ScreenLine], right: Iterable[ScreenLine]) -> list[ScreenLine]:
     """Join two panels of the same height."""
     return [(*first, *second) for first, second in zip(left, right, strict=True)]
+
+
+def wrap_and_clip(text: StyledText, width: int, max_lines: int) -> list[ScreenLine]:
+    """Wrap text, and cut it with an ellipsis after `max_lines` lines. It always gets one."""
+    parts, last = wrap(text.text, max(1, width)), max(0, max_lines - 1)
+    return [
+        clip((StyledText(part, text.style),), width)
+        for part in (*parts[:last], " ".join(parts[last:]))
+        if part
+    ]
 
 
 def grid(rows: Sequence[ScreenLine], right_aligned: Collection[int] = ()) -> list[ScreenLine]:

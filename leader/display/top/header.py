@@ -3,24 +3,27 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from enum import IntEnum, auto
-from itertools import islice, zip_longest
+from itertools import islice
 from typing import NamedTuple
 
 from rich.cells import cell_len
 
 from leader.base.immutable import immutable
-from leader.base.plurals import format_count, list_names
+from leader.base.plurals import list_names
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.job_list import JobStatusPresenter
 from leader.display.local_time import local_time
+from leader.display.nodes import NodeState, describe_nodes
 from leader.display.services import brief_service
-from leader.display.status import NodeEligibilityState, describe_servers, is_observer, node_state
+from leader.display.short_names import ShortNames
+from leader.display.status import describe_servers
 from leader.display.table import StyledText
-from leader.display.top.layout import Layout
+from leader.display.top.frames import wrap_and_clip
+from leader.display.top.layout import HEIGHT_SHARE, Layout
 from leader.display.top.lease_lines import lease_lines
-from leader.display.top.lines import ScreenLine, clip, line_width, shorten_name, wrap
+from leader.display.top.lines import ScreenLine, clip, line_width
 from leader.display.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import FAILURE_KINDS, ProblemKind
@@ -34,15 +37,14 @@ BADGES = {
     NagiosCheckSeverity.UNKNOWN: (" UNKNOWN  ", "bold reverse"),
 }
 """A background colour keeps the text readable on both dark and light terminals."""
-MIN_ROWS, HEIGHT_PER_ROW = 6, 4
-"""The header takes at most a quarter of the screen, but may always have six rows."""
-FIXED_ROWS = 2
-"""The headline and the line `do`. The worst problem may take all others, except one for the first leader."""
+MIN_ROWS, MIN_TABLE_ROWS = 6, 8
+"""The header may have six rows, or a quarter of the screen. Its line on the leader does not count among the
+six, if that leaves eight rows for the table.
+"""
+USUAL_PROBLEM_LINES = 2
 HEIGHT_PER_NOTE_LINE = HEIGHT_PER_ELECTION = 12
 TABLE_KINDS = (*FAILURE_KINDS, ProblemKind.SLOW, ProblemKind.STUCK, ProblemKind.LOST_RUNS)
-"""A job's row shows these problems, so the header has one only if it is the worst."""
-JOB_SCREEN_COMMANDS = ("leader job logs ", "leader jobs")
-"""A job's screen shows what these print."""
+"""A job's row shows these problems, so the header has them only as its first or second problem."""
 TITLE_WIDTH = 11
 
 
@@ -73,22 +75,29 @@ class HeaderPriority(IntEnum):
 
 
 class HeaderPart(NamedTuple):
-    """Lines that are shown together or not at all, since a problem's sentence ends with its remedy."""
+    """Lines that are shown together or not at all, such as a problem and its remedy."""
 
     priority: HeaderPriority
     lines: Sequence[ScreenLine]
 
 
 def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool = False) -> list[ScreenLine]:
-    """Render the verdict, the leader, the worst problem and whatever else fits, except what panels show."""
+    """Render the verdict, the leader, two problems and whatever else fits, except what panels show."""
     width, height, messages = layout.width, layout.height, _messages(data)
-    max_rows = max(MIN_ROWS, height // HEIGHT_PER_ROW)
-    max_rows = min(max_rows, layout.max_header_rows) if has_panels else max_rows
-    free_rows = max_rows - FIXED_ROWS
-    problem_rows = max(1, free_rows if has_panels else free_rows - 1)
-    worst = _problem(data, messages[0], width, problem_rows, is_worst=True) if messages else []
-    max_elections = 0 if has_panels else max(1, min(height // HEIGHT_PER_ELECTION, free_rows - len(worst)))
-    lines = [_headline(data, width), *_leaders(data, width, max_elections), *worst]
+    max_rows = max(MIN_ROWS, height // HEIGHT_SHARE)
+    if has_panels:
+        max_rows = min(max_rows, layout.max_header_rows)
+    else:
+        max_rows = max(max_rows, min(MIN_ROWS + 1, height - MIN_TABLE_ROWS))
+    unlisted = [message for message in messages[1:] if not _is_in_table(message)]
+    first_two, further = [*messages[:1], *(unlisted or messages[1:])[:1]], unlisted[1:]
+
+    rows = max_rows - 1  # below the headline
+    worst, remedy, second = _first_problems(data, first_two, width, rows if has_panels else rows - 1)
+    rows -= len(worst) + len(remedy) + len(second)
+    max_elections = 0 if has_panels else max(1, min(height // HEIGHT_PER_ELECTION, rows))
+    leaders = list(_leaders(data, width, max_elections))
+    rows -= len(leaders)
 
     causes = [
         line
@@ -96,23 +105,43 @@ def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool
         for text in (() if has_panels else each.details)  # Redis servers has them
         for line in _paragraph("", cell(text), width, max_rows)
     ]
-    unlisted = [message for message in messages[1:] if not _is_in_table(message)]
-    problems = [
-        HeaderPart(HeaderPriority.OTHER_PROBLEM, _problem(data, each, width, max_rows))
-        for each in unlisted[:max_rows]
-    ]
     details = HeaderPart(HeaderPriority.DETAIL, causes)
-    spare_rows = max_rows - len(lines) - bool(messages)
-    notes = _notes(data.verdict, width, max(1, min(spare_rows, height // HEIGHT_PER_NOTE_LINE)))
-    parts = [details, *problems, *_cluster_parts(data, width, has_panels=has_panels), notes]
-    parts = _parts_that_fit(
-        parts, spare_rows, max(0, max_rows - layout.free_header_rows) if has_panels else 0
-    )
+    second_remedy = [
+        HeaderPart(HeaderPriority.OTHER_PROBLEM, _remedy(it, width, max_rows)) for it in first_two[1:]
+    ]
+    problems = [
+        HeaderPart(
+            HeaderPriority.OTHER_PROBLEM,
+            [*_problem(data, it, width, max_rows), *_remedy(it, width, max_rows)],
+        )
+        for it in further[:max_rows]
+    ]
+    notes = _notes(data.verdict, width, max(1, min(rows, height // HEIGHT_PER_NOTE_LINE)))
+    parts = [details, *second_remedy, *problems, *_cluster_parts(data, width, has_panels=has_panels), notes]
+    parts = _parts_that_fit(parts, rows, max(0, max_rows - layout.free_header_rows) if has_panels else 0)
 
-    lines += causes if details in parts else ()
-    if messages:
-        lines += _next_step(messages[0], len(unlisted) - sum(part in parts for part in problems), width)
-    return lines + [line for part in parts if part is not details for line in part.lines]
+    hidden = len(further) - sum(part in parts for part in problems)
+    lines = [_headline(data, width, hidden), *leaders, *worst, *(causes if details in parts else ())]
+    return [*lines, *remedy, *second, *(line for part in parts if part is not details for line in part.lines)]
+
+
+def _first_problems(
+    data: DashboardHeaderData, messages: Sequence[VerdictMessage], width: int, rows: int
+) -> tuple[list[ScreenLine], list[ScreenLine], list[ScreenLine]]:
+    """Fit the worst problem, its remedy and any second problem into `rows`. Each gets at least one line.
+
+    The worst problem gets its first two lines, then the remedy all that it needs, since half a command is of
+    no use. What remains goes to the rest of the worst problem, and then to the second one.
+    """
+    if not messages:
+        return [], [], []
+    first, *others = messages
+    rows_of_first = rows - len(others)
+    start = _problem(data, first, width, USUAL_PROBLEM_LINES)
+    remedy = _remedy(first, width, max(1, rows_of_first - len(start)), is_worst=True)
+    worst = _problem(data, first, width, max(1, rows_of_first - len(remedy)), is_worst=True)
+    second = _problem(data, others[0], width, max(1, rows - len(worst) - len(remedy))) if others else []
+    return worst, remedy, second
 
 
 def _parts_that_fit(parts: Sequence[HeaderPart], rows: int, job_rows: int) -> list[HeaderPart]:
@@ -178,21 +207,22 @@ def _list(items: Iterable[StyledText]) -> ScreenLine:
 
 def _nodes(agent: ClusterStatusView) -> ScreenLine:
     """List the nodes by state, the ready ones last."""
-    by_state: dict[str, list[str]] = {state: [] for state in NodeEligibilityState}
-    for node in agent.nodes:
-        name = f"{node.name} (observer)" if is_observer(node.roles) else node.name
-        by_state[node_state(node, agent.lease_ms)].append(name)
-    ready = by_state.pop(NodeEligibilityState.READY)
-    others = (
+    by_state: dict[NodeState, list[str]] = {state: [] for state in NodeState}
+    for node in describe_nodes(agent):
+        by_state[node.state].append(node.short_name + " (observer)" * node.is_observer)
+    ready, stopped = by_state.pop(NodeState.READY), by_state.pop(NodeState.STOPPED)
+    faults = (
         cell(f"{len(names)} {state}: {list_names(names)}", "yellow")
         for state, names in by_state.items()
         if names
     )
-    return _list([*others, cell(f"{len(ready)} ready: {', '.join(ready)}" if ready else "none ready")])
+    items = [*faults, cell(f"{len(ready)} ready: {', '.join(ready)}" if ready else "none ready")]
+    return _list([*items, cell(f"stopped: {list_names(stopped)}")] if stopped else items)
 
 
 def _servers(agent: ClusterStatusView) -> ScreenLine:
-    down = [server.name for server in agent.instances if not server.votes]
+    names = ShortNames.of(agent)
+    down = [names.server(server.name) for server in agent.instances if not server.votes]
     summary = cell(describe_servers(agent))
     if agent.tolerates < 0:  # the verdict already says what follows from that
         summary = cell(f"{agent.majority} of {len(agent.instances)} must vote")
@@ -213,11 +243,18 @@ def _safeguards(report: SafeguardReport) -> ScreenLine:
     return _list(items)
 
 
-def _headline(data: DashboardHeaderData, width: int) -> ScreenLine:
-    """Render the severity and the summary, and as much of cluster, node and time as fits beside them."""
+def _headline(data: DashboardHeaderData, width: int, hidden: int) -> ScreenLine:
+    """Render the severity and the summary, and as much of cluster, node and time as fits beside them.
+
+    `hidden` counts the problems that neither the header nor the table shows.
+    """
     severity = NagiosCheckSeverity.CRITICAL if data.offline_message else data.verdict.severity
-    line = StyledText(*BADGES[severity]), cell(f" {data.offline_message or data.verdict.summary}")
-    cluster, node = printable(data.agent.cluster), shorten_name(data.agent.node, width // 4)
+    line = (
+        StyledText(*BADGES[severity]),
+        cell(f" {data.offline_message or data.verdict.summary}"),
+        StyledText(f" ({hidden} more in leader doctor)" if hidden else "", "dim"),
+    )
+    cluster, node = printable(data.agent.cluster), ShortNames.of(data.agent).node(data.agent.node, width // 4)
     time = local_time(data.wall_ms, "%H:%M:%S %Z")
     for corner in (f"  {cluster}  {node}  {time}", f"  {node}  {time}", f"  {node}"):
         if (padding := width - line_width(line) - cell_len(corner)) >= 0:
@@ -247,26 +284,19 @@ def _problem(
     style = message.style if is_worst else colour
     if problem and (job := data.jobs.get(f"{problem.job}/{problem.election}")):
         style = style.replace(colour, job.problem_colour)
-    text = StyledText(message.terminal_text(data.agent), style)
+    text = StyledText(ShortNames.of(data.agent).in_text(message.terminal_text(data.agent)), style)
     return _paragraph(message.severity.name.lower(), text, width, max_lines)
 
 
-def _next_step(worst: VerdictMessage, hidden: int, width: int) -> list[ScreenLine]:
-    """Say what to do about the worst problem, and count those that neither header nor table shows."""
-    more = f"{format_count(hidden, 'more problem')}: leader status" if hidden else ""
-    if not worst.command:
-        return [_titled_line("", (), width, more)] if more else []
-    is_on_job_screen = _is_in_table(worst) and worst.command.startswith(JOB_SCREEN_COMMANDS)
-    step = StyledText("select the job and press Enter") if is_on_job_screen else cell(worst.command, "bold")
-    return [_titled_line("do", (step, StyledText(more and f"  ({more})", "dim")), width)]
+def _remedy(
+    message: VerdictMessage, width: int, max_lines: int, *, is_worst: bool = False
+) -> list[ScreenLine]:
+    return _paragraph("do", cell(message.remedy, "bold" if is_worst else ""), width, max_lines)
 
 
 def _paragraph(title: str, text: StyledText, width: int, max_lines: int) -> list[ScreenLine]:
     """Wrap text to the right of its title, and cut it after `max_lines`."""
-    parts = wrap(text.text, max(1, width - TITLE_WIDTH))
-    if len(parts) > max_lines:
-        parts[max_lines - 1 :] = [" ".join(parts[max_lines - 1 :])]
     return [
-        clip((StyledText(margin.ljust(TITLE_WIDTH), "dim"), StyledText(part, text.style)), width)
-        for margin, part in zip_longest([title], parts, fillvalue="")
+        (StyledText(("" if index else title).ljust(TITLE_WIDTH), "dim"), *line)
+        for index, line in enumerate(wrap_and_clip(text, width - TITLE_WIDTH, max_lines))
     ]

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
@@ -23,6 +24,7 @@ from leader.display.logged_runs import (
     run_row,
     runs_of_job,
 )
+from leader.display.short_names import ShortNames
 from leader.display.table import OutputPart, StyledText
 from leader.display.terminal import TerminalReportRenderer
 from leader.display.top import key_hints
@@ -100,9 +102,9 @@ class JobDialog(LiveDialog):
         self.run_worker(self._poll_log())
 
     def find_job(self) -> JobStatusPresenter | None:
-        """Return the job with its latest status and its exact name, or None if it no longer exists."""
+        """Return the job with its latest status, or None if it no longer exists."""
         job = self._find()
-        return job and job._replace(status=self._status or job.status, short_name="")
+        return job and job._replace(status=self._status or job.status)
 
     def hints(self) -> list[str]:
         """Return the hints of the keys that work for this job."""
@@ -120,11 +122,12 @@ class JobDialog(LiveDialog):
         # The titles and a blank line take two rows. A higher table would push the failure to the bottom.
         self._table.styles.max_height = len(self._runs) + 2
         if job and self._runs:
-            rows = LazyRows(
-                self._runs, lambda run: DashboardPaneRow(run_row(run, job.now_ms, job.waiting_for))
-            )
+            rows = LazyRows(self._runs, partial(_run_row, job, self._names()))
             run = job.displayed_run
             self._table.show(LOGGED_RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
+
+    def _names(self) -> ShortNames:
+        return ShortNames.of(view) if (view := self._view()) else ShortNames()
 
     def _show(self, selector: str, parts: list[OutputPart]) -> None:
         if self._shown.get(selector) != parts:
@@ -137,14 +140,14 @@ class JobDialog(LiveDialog):
         await self._is_fetched.wait()
         job, run = self.find_job(), self._runs.get(self._table.selected)
         if job and run:
-            heading = partial(self._describe, (job.label and job.label.text) or job.status.job, run)
+            heading = partial(self._describe, job.displayed_name, run)
             self.app.push_screen(
                 OutputDialog(heading, self._agent.run_output(job.status, run), self._status_line)
             )
 
     def _describe(self, name: str, run: ListedRun) -> StyledText:
         run, job = self._runs.get(_run_key(run), run), self.find_job()
-        text = with_local_times(describe_run(name, run))
+        text = self._names().in_text(with_local_times(describe_run(name, run)))
         if job and run.state == RunState.RUNNING:
             text += f", {short_duration(job.elapsed_ms(run))} so far"
         return cell(text, f"bold {STATE_STYLES.get(run.state, '')}")
@@ -182,7 +185,7 @@ class JobDialog(LiveDialog):
                 with suppress(*REQUEST_ERRORS):
                     listing = decode_job_document(RunListing, await self._agent.runs(job.status))
                 self._listing = listing
-                self._listing_note = "" if job.is_untracked else job_listing_note(job.status.job, listing)
+                self._listing_note = "" if job.is_untracked else job_listing_note(job.displayed_name, listing)
                 self._merge_runs()
             await asyncio.sleep(REFRESH_S)
 
@@ -212,9 +215,14 @@ class JobDialog(LiveDialog):
         except AgentRejectedRequestError as error:
             return [cell(str(error), "dim")]
         title = "end of the output" if output.truncated else "output"
-        origin = f"of the failed run at {local_time(output.run.started_ms)} on {output.run.node}"
+        node = self._names().node(output.run.node)
+        origin = f"of the failed run at {local_time(output.run.started_ms)} on {node}"
         lines = [cell(line.expandtabs() or " ") for line in output.text.splitlines()]
         return [cell(f"{title} {origin}", "bold"), *(lines or [cell("(empty)", "dim")])]
+
+
+def _run_row(job: JobStatusPresenter, names: ShortNames, run: ListedRun) -> DashboardPaneRow:
+    return DashboardPaneRow(run_row(replace(run, node=names.node(run.node)), job.now_ms, job.waiting_for))
 
 
 def _run_key(run: JobRunSummary) -> str:

@@ -1,14 +1,15 @@
 """Whether the first screen has panels, and how they share its rows.
 
-    header                  1 row, and more if there is a problem
-    Election                4
-    Nodes | Redis servers   2 + N, where N counts the nodes or the servers, whichever are more, up to 5
-    Events                  at least 3
-    Jobs                    3 + J, where J counts the jobs, up to 15
-    key hints               1
+    80x24                                       140x40
+    header                  1 to 6 rows         header                  1 to 10 rows
+    Election                4                   Election                4
+    Nodes | Redis servers   up to 5             Nodes | Redis servers   up to 9
+    Events                  at least 3          Jobs                    the rest
+    Jobs                    the rest            Events | selected job   at least 8
+    key hints               1                   key hints               1
 
-A smaller terminal gets the header and the jobs alone, so that panels never cost a job its row. A problem
-takes its rows from the jobs instead of switching screens: at that moment people look for what they know.
+Neither the number of jobs nor a problem removes a panel: at that moment people look for what they know. The
+jobs scroll instead. A smaller terminal gets the header and the jobs alone.
 """
 
 from typing import NamedTuple, Self
@@ -16,34 +17,54 @@ from typing import NamedTuple, Self
 from leader.base.snapshot import ClusterStatusView
 from leader.display.top.frames import FRAME_ROWS
 
-MIN_WIDTH, MIN_WIDTH_FOR_DETAILS, MIN_WIDTH_FOR_RUNS = 80, 120, 130
-RUNS_WIDTH = 46
+MIN_WIDTH, MIN_WIDTH_FOR_DETAILS = 80, 120
+USUAL_HEIGHT, MIN_HEIGHT_FOR_JOB_PANEL = 24, 30
 MIN_NAME_WIDTH = 14
 """Enough for a host name such as ip-10-0-12-134."""
-MAX_CLUSTER_LINES, MAX_JOB_LINES, MIN_JOB_LINES = 5, 15, 2
+MAX_NAME_WIDTH = 24
+"""For a name in a sentence or in a column of little importance."""
+MIN_CLUSTER_LINES, MAX_CLUSTER_LINES, HEIGHT_PER_CLUSTER_LINE = 3, 7, 4
+"""Nodes and Redis servers may have three lines at 24 rows, and seven at 40."""
+MIN_JOB_LINES, USUAL_JOB_LINES, AMPLE_JOB_LINES = 2, 6, 12
+"""Problems leave the first number to Jobs, the rest of the header the second, and Events the third."""
 ELECTION_ROWS, TABLE_ROWS, KEY_HINT_ROWS = FRAME_ROWS + 2, FRAME_ROWS + 1, 1
 MIN_EVENT_ROWS, USUAL_EVENT_ROWS = FRAME_ROWS + 1, FRAME_ROWS + 3
-PROBLEM_HEADER_ROWS = 5
-"""The headline, three lines for the worst problem, and the line `do`."""
+MIN_JOB_PANEL_ROWS = FRAME_ROWS + 6
+"""The command, the crontab line, the column titles and three runs."""
+MIN_HEADER_ROWS = 4
+"""The headline, the worst problem, its remedy and a second problem."""
+HEIGHT_SHARE = 4
+"""The header, Events and the selected job each take rows from Jobs up to a quarter of the screen."""
+
+
+class PanelRows(NamedTuple):
+    """The heights of the panels around Jobs. A panel with 0 is not shown."""
+
+    events_above: int = 0
+    events_below: int = 0
+    """Beside the selected job."""
+    job: int = 0
 
 
 class Layout(NamedTuple):
-    """The terminal's size, with N and J."""
+    """The terminal's size, the lines of Nodes and of Redis servers, and the number of jobs."""
 
     width: int = 0
     height: int = 0
     cluster_lines: int = 0
-    job_lines: int = 0
+    job_count: int = 0
 
     def updated(self, size: tuple[int, int], view: ClusterStatusView, job_count: int) -> Self:
-        """Return the layout for new data. N and J only grow, since a fault can remove a node or a crontab."""
-        cluster_lines = min(MAX_CLUSTER_LINES, max(self.cluster_lines, len(view.nodes), len(view.instances)))
-        return type(self)(*size, cluster_lines, min(MAX_JOB_LINES, max(self.job_lines, job_count)))
+        """Return the layout for new data. The numbers only grow, since a fault can remove a node or a job."""
+        extra_lines = max(0, size[1] - USUAL_HEIGHT) // HEIGHT_PER_CLUSTER_LINE
+        needed_lines = max(self.cluster_lines, len(view.nodes), len(view.instances))
+        cluster_lines = min(needed_lines, MIN_CLUSTER_LINES + extra_lines, MAX_CLUSTER_LINES)
+        return type(self)(*size, cluster_lines, max(self.job_count, job_count))
 
     @property
     def has_panels(self) -> bool:
-        """Whether the panels fit."""
-        return self.width >= MIN_WIDTH and self.free_header_rows >= 1
+        """Whether the panels fit, also during a problem. With three nodes, that needs 22 rows."""
+        return self.width >= MIN_WIDTH and self.max_header_rows >= MIN_HEADER_ROWS
 
     @property
     def cluster_rows(self) -> int:
@@ -52,25 +73,53 @@ class Layout(NamedTuple):
 
     @property
     def _shared_rows(self) -> int:
-        """The rows for the header, Events and Jobs."""
-        return self.height - ELECTION_ROWS - self.cluster_rows - KEY_HINT_ROWS
+        """The rows for the header, Events, the selected job and the lines of Jobs."""
+        return self.height - ELECTION_ROWS - self.cluster_rows - TABLE_ROWS - KEY_HINT_ROWS
+
+    @property
+    def _has_room_for_job_panel(self) -> bool:
+        return self.width >= MIN_WIDTH and self.height >= MIN_HEIGHT_FOR_JOB_PANEL and self.job_count > 0
+
+    @property
+    def _has_events_below(self) -> bool:
+        return self._has_room_for_job_panel and self.width >= MIN_WIDTH_FOR_DETAILS
+
+    def _header_rows(self, job_lines: int) -> int:
+        """Return the rows that remain for the header if Jobs has this many lines."""
+        return (
+            self._shared_rows - job_lines - (MIN_JOB_PANEL_ROWS if self._has_events_below else MIN_EVENT_ROWS)
+        )
 
     @property
     def free_header_rows(self) -> int:
-        """The rows that the header can take above the panels without hiding a job."""
-        return self._shared_rows - MIN_EVENT_ROWS - TABLE_ROWS - self.job_lines
+        """The rows that the header may take for anything."""
+        return self._header_rows(min(self.job_count, USUAL_JOB_LINES))
 
     @property
     def max_header_rows(self) -> int:
-        """The rows that it may take for problems and notes. Jobs keeps at least one line."""
-        return min(max(self.free_header_rows, PROBLEM_HEADER_ROWS), self._shared_rows - TABLE_ROWS - 1)
+        """The rows that it may take for problems and notes."""
+        return self._header_rows(MIN_JOB_LINES)
 
-    def event_rows(self, other_rows: int, table_lines: int) -> int:
-        """Return the height of Events, or 0 if Jobs would be left with too few rows.
+    def overview_rows(self, other_rows: int, table_lines: int) -> PanelRows:
+        """Share out the rows of the first screen. `other_rows` are those of the header and a notification."""
+        left = self._shared_rows - other_rows
+        if self._has_events_below:
+            rows = self._job_panel_rows(left)
+            return PanelRows(events_below=rows, job=rows)
+        minimum = USUAL_EVENT_ROWS if left - USUAL_EVENT_ROWS >= AMPLE_JOB_LINES else MIN_EVENT_ROWS
+        spare = left - table_lines - USUAL_EVENT_ROWS
+        if self._has_room_for_job_panel and spare >= MIN_JOB_PANEL_ROWS:  # a high and narrow terminal
+            return PanelRows(events_above=USUAL_EVENT_ROWS, job=spare)
+        rows = max(minimum, min(left - table_lines, self.height // HEIGHT_SHARE))
+        # Only a notification of several lines, below a full header, can leave Jobs without a line.
+        return PanelRows(events_above=rows if left > rows else 0)
 
-        `other_rows` are those of the header and of a notification.
-        """
-        left = self._shared_rows - other_rows - TABLE_ROWS
-        minimum = USUAL_EVENT_ROWS if left - USUAL_EVENT_ROWS >= MAX_JOB_LINES else MIN_EVENT_ROWS
-        rows = max(minimum, min(left - table_lines, self.height // 4))
-        return rows if left - rows >= min(table_lines, MIN_JOB_LINES) else 0
+    def enlarged_jobs_rows(self, other_rows: int) -> PanelRows:
+        """Share out the rows of the enlarged pane Jobs."""
+        left = self.height - TABLE_ROWS - KEY_HINT_ROWS - other_rows
+        return PanelRows(job=self._job_panel_rows(left) if self._has_room_for_job_panel else 0)
+
+    def _job_panel_rows(self, left: int) -> int:
+        """Return the selected job's share of `left` rows, which includes all that Jobs does not need."""
+        from_jobs = min(self.height // HEIGHT_SHARE, left - USUAL_JOB_LINES)
+        return max(left - self.job_count, from_jobs, min(MIN_JOB_PANEL_ROWS, left - 1))

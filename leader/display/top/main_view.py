@@ -5,21 +5,25 @@ from typing import NamedTuple
 
 from rich.text import Text
 from textual.app import ComposeResult
-from textual.containers import Horizontal, Vertical
+from textual.containers import Vertical
 from textual.widgets import Static
 
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.job_list import JobStatusPresenter
-from leader.display.table import StyledText
+from leader.display.local_time import local_time
+from leader.display.short_names import ShortNames
+from leader.display.table import StyledText, TableColumn
 from leader.display.top import key_hints
 from leader.display.top.cluster_panels import cluster_panels
 from leader.display.top.election_panel import election_panel
-from leader.display.top.event_panel import event_panel
-from leader.display.top.frames import Frame
+from leader.display.top.event_panel import describe_coverage, event_panel
+from leader.display.top.frames import Frame, side_by_side
 from leader.display.top.header import DashboardHeaderData, render_header
-from leader.display.top.layout import KEY_HINT_ROWS, MIN_WIDTH_FOR_RUNS, RUNS_WIDTH, Layout
+from leader.display.top.job_panel import job_panel
+from leader.display.top.layout import Layout, PanelRows
 from leader.display.top.lines import ScreenLine
+from leader.display.top.memo import LastResult
 from leader.display.top.model import DashboardStateCache
 from leader.display.top.panes import (
     ELECTIONS,
@@ -31,9 +35,8 @@ from leader.display.top.panes import (
     DashboardPaneData,
     describe_rows,
     filter_and_sort,
-    visible_columns,
+    ranked_columns,
 )
-from leader.display.top.runs_panel import runs_panel
 from leader.display.top.widgets import LinesWidget, LiveTable, PaneTable, update_if_changed
 
 
@@ -55,19 +58,24 @@ class MainView(Vertical):
         """The pane whose rows the table has. An overview without jobs has the elections."""
         self.table = PaneTable(id="pane")
         self.key_hints = Static(id="keys", markup=False)
+        self.shows_runs = False
+        """Whether the selected job has a panel."""
         self._state = state
         self._orders = [RowOrder()] * len(PANES)
         self._arrangement = Layout()
-        self._header, self._panels, self._runs = (
-            LinesWidget(id=it) for it in ("header", "panels", "job-runs")
+        self._header, self._panels, self._lower_panels = (
+            LinesWidget(id=it) for it in ("header", "panels", "lower-panels")
         )
-        self._runs.styles.width = RUNS_WIDTH
+        self._cluster_lines, self._event_lines, self._job_lines = (
+            LastResult[list[ScreenLine]]() for _ in range(3)
+        )
+        self._columns = LastResult[list[TableColumn]]()
         self._node_table = LiveTable(id="nodes", has_cursor=False)
         self._notification = Static(classes="hint", markup=False)
 
     def compose(self) -> ComposeResult:
         """Stack the parts."""
-        yield from (self._header, self._panels, Horizontal(self.table, self._runs, id="tables"))
+        yield from (self._header, self._panels, self.table, self._lower_panels)
         yield from (self._node_table, self._notification, self.key_hints)
 
     @property
@@ -78,12 +86,6 @@ class MainView(Vertical):
     @order.setter
     def order(self, order: RowOrder) -> None:
         self._orders[self.rows_pane] = order
-
-    @property
-    def shows_runs(self) -> bool:
-        """Whether the selected job's runs stand beside the jobs."""
-        layout = self._arrangement
-        return layout.has_panels and layout.width >= MIN_WIDTH_FOR_RUNS and self.rows_pane in (OVERVIEW, JOBS)
 
     def selected_job(self) -> JobStatusPresenter | None:
         """Return the job under the cursor."""
@@ -114,42 +116,75 @@ class MainView(Vertical):
         )
         header = render_header(data, layout, has_panels=has_panels)
         other_rows = len(header) + -(-len(status_line) // layout.width)
-        panels = self._draw_panels(data, other_rows) if has_panels else []
+        rows = PanelRows()
+        if has_panels:
+            rows = layout.overview_rows(other_rows, layout.job_count or len(view.elections))
+        elif self.pane == JOBS:
+            rows = layout.enlarged_jobs_rows(other_rows)
+        names = state.short_names(view)
         self._header.show(header, dimmed=dimmed)
-        self._panels.show(panels, dimmed=dimmed)
-        self._draw_tables(view, wall_ms)
-        job = self.selected_job()
-        self._runs.display = self.shows_runs
-        if self.shows_runs:
-            height = layout.height - other_rows - len(panels) - KEY_HINT_ROWS
-            job = job and job._replace(now_ms=wall_ms)
-            self._runs.show(runs_panel(job, state.runs_of(job), height), dimmed=dimmed)
-        self._draw_key_hints(view, job)
+        self._panels.show(self._upper_lines(data, names, rows) if has_panels else [], dimmed=dimmed)
+        self._draw_tables(view, names, wall_ms)
+        self.shows_runs = bool(rows.job)
+        self._lower_panels.show(self._lower_lines(data, names, rows) if rows.job else [], dimmed=dimmed)
+        self._draw_key_hints(view, self.selected_job())
 
-    def _draw_panels(self, data: DashboardHeaderData, other_rows: int) -> list[ScreenLine]:
+    def _upper_lines(self, data: DashboardHeaderData, names: ShortNames, rows: PanelRows) -> list[ScreenLine]:
         """Draw the panels above Jobs. Without the agent, the timeline ends at its last response."""
         layout, view = self._arrangement, data.agent
         now_ms = data.verdict.report.now_ms if data.offline_message else data.wall_ms
-        lines = election_panel(view, data.history.leaderships, now_ms, layout.width)
-        lines += cluster_panels(view, layout)
-        if rows := layout.event_rows(other_rows, len(data.jobs) or len(view.elections)):
-            lines += event_panel(view, data.history, now_ms, layout.width, rows)
-        return lines
+        return [
+            *election_panel(view, data.history.leaderships, now_ms, layout.width),
+            *self._cluster_lines.get((self._state.view, layout), lambda: cluster_panels(view, layout)),
+            *(self._events(data, names, (layout.width, rows.events_above)) if rows.events_above else ()),
+        ]
 
-    def _draw_tables(self, view: ClusterStatusView, wall_ms: int) -> None:
+    def _lower_lines(self, data: DashboardHeaderData, names: ShortNames, rows: PanelRows) -> list[ScreenLine]:
+        """Draw the selected job's panel and, on a wide terminal, Events to its left."""
+        event_width = self._arrangement.width // 2 if rows.events_below else 0
+        size, job = (self._arrangement.width - event_width, rows.job), self.selected_job()
+        command, runs = self._state.command_of(job), self._state.runs_of(job)
+        # Only the duration of an active run depends on the time, and the form of a start on the day.
+        time = data.wall_ms if job and job.status.running else _day(data.wall_ms)
+        lines = self._job_lines.get(
+            (job and job._replace(now_ms=0), command, runs, names, size, time),
+            lambda: job_panel(job and job._replace(now_ms=data.wall_ms), command, runs, names, size),
+        )
+        return (
+            side_by_side(self._events(data, names, (event_width, rows.job)), lines) if event_width else lines
+        )
+
+    def _events(
+        self, data: DashboardHeaderData, names: ShortNames, size: tuple[int, int]
+    ) -> list[ScreenLine]:
+        log = self._state.events
+        events = log.cluster_events(data.agent, names)
+        return self._event_lines.get(
+            (events, size, _day(data.wall_ms)),
+            lambda: event_panel(events, log.outages.started_ms, data.wall_ms, size),
+        )
+
+    def _draw_tables(self, view: ClusterStatusView, names: ShortNames, wall_ms: int) -> None:
         """Draw the pane's table. A small overview without jobs has the nodes below it."""
-        state, pane, order = self._state, PANES[self.rows_pane], self.order
-        events = state.all_events() if self.pane == EVENTS else ()
-        data = DashboardPaneData(view, events, state.listed_jobs(), wall_ms)
+        state, pane, order, jobs = self._state, PANES[self.rows_pane], self.order, self._state.listed_jobs()
+        events = []
+        if self.pane == EVENTS:
+            events = state.events.all_events(
+                view, names, {it.status.job: it.displayed_name for it in jobs.values()}
+            )
+        data = DashboardPaneData(view, names, events, jobs, wall_ms)
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
-        columns = visible_columns(pane, data, order.column)
+        leaders = [election.leader for election in view.elections]
+        columns = list(self._columns.get((self.rows_pane, jobs, leaders), lambda: ranked_columns(pane, data)))
         if order.column is not None:  # this column is never dropped
             title = columns[order.column].title + ("v" if order.is_reversed else "^")
             columns[order.column] = replace(columns[order.column], title=title, rank=0, implied_value="")
         is_instead_of_jobs, is_framed = self.rows_pane != self.pane, self._arrangement.has_panels
         caption = describe_rows(self.rows_pane, view, len(rows), len(all_rows))
-        if is_instead_of_jobs:
+        if self.pane == EVENTS:
+            caption = describe_coverage(state.events.outages.started_ms, wall_ms)
+        elif is_instead_of_jobs:
             caption = "no jobs" if is_framed else ""
         frame = (
             Frame(str(self.rows_pane or JOBS), pane.title, StyledText(caption, "dim")) if is_framed else None
@@ -158,7 +193,7 @@ class MainView(Vertical):
 
         has_nodes = self._node_table.display = is_instead_of_jobs and not is_framed
         max_height = 2 * (1 + len(rows)) if has_nodes else self._arrangement.height  # rows may wrap
-        self.get_child_by_id("tables").styles.max_height = max_height
+        self.table.styles.max_height = max_height
         if has_nodes:
             self._node_table.show(PANES[NODES].columns, PANES[NODES].rows(data), dimmed=not state.is_online)
 
@@ -175,3 +210,7 @@ class MainView(Vertical):
         line = Text.assemble((query and f"/{query}  ", "bold yellow"))
         line += key_hints.render(hints, self._arrangement.width - len(line))
         update_if_changed(self.key_hints, line)
+
+
+def _day(wall_ms: int) -> str:
+    return local_time(wall_ms, "%F")

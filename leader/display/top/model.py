@@ -3,29 +3,31 @@
 This module does no I/O of its own. Callers pass in the time in nanoseconds.
 """
 
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from heapq import merge
-from itertools import islice
-from operator import itemgetter
 from typing import Any
 
-from leader.base.durations import MILLISECOND_NS
+from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.display.decode import read_history, read_job, read_verdict
-from leader.display.job_list import JobStatusPresenter, summarize_jobs, with_labels
-from leader.display.top.past import StreamEvent, job_events, past_events
-from leader.jobs.crontab.command_labels import JobLabels
+from leader.display.job_list import JobStatusPresenter, summarize_jobs, with_commands
+from leader.display.jobs import CrontabCommands
+from leader.display.short_names import ShortNames
+from leader.display.top.event_log import EventLog
+from leader.display.top.events import StreamEvent
+from leader.jobs.crontab.short_commands import ShortCommands, short_commands
 from leader.membership.service_fields import decode_service_status
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobRunSummary, JobStatusReport, decode_job_document
+from leader.model.runs import JobKey
 from leader.model.services import ServiceStatus
 from leader.problems.safeguards import SafeguardReport
 from leader.problems.verdict import Verdict
 
-MAX_EVENTS = 500
-MAX_TIMESTAMP = "9999"
+COMMANDS_MAX_AGE_NS, JOBS_PER_MAX_AGE = 30 * SECOND_NS, 50
+"""The crontabs are read again when the agent reports other lines. But the command of a job with a chosen name
+can change unnoticed, so they are also read after this time, for each 50 jobs.
+"""
 MAX_COUNTDOWN_LEASES = 0.1
 """Countdowns stop after this part of a lease, or a late poll would look like a late renewal."""
 NO_HISTORY = LeadershipHistoryView((), ())
@@ -38,15 +40,13 @@ class DashboardStateCache:
     `view` contains the agent's status, and is None until the first response.
     """
 
-    read_labels: Callable[[JobStatusReport], JobLabels]
+    read_commands: Callable[[JobStatusReport], CrontabCommands]
     view: ClusterStatusView | None = None
     status_ns: int = 0
     is_online: bool = False
-    events: deque[StreamEvent] = field(default_factory=lambda: deque(maxlen=MAX_EVENTS))
+    events: EventLog = field(default_factory=EventLog)
     history: LeadershipHistoryView = NO_HISTORY
     history_ns: int = 0
-    is_backfilled: bool = False
-    """Whether `events` has been backfilled from the history."""
     job_status: JobStatusReport | None = None
     job_status_error: str = ""
     """Why the last request for `job_status` failed, or "" if it succeeded."""
@@ -58,9 +58,11 @@ class DashboardStateCache:
     annotations: AnnotationReport | None = None
     services: Sequence[ServiceStatus] | None = None
     """None if the agent cannot report them."""
-    _job_events: Sequence[StreamEvent] = ()
-    _labels: JobLabels = field(default_factory=dict)
-    _labelled_lines: object = None
+    _commands: Mapping[JobKey, str] = field(default_factory=dict)
+    _short_commands: ShortCommands = field(default_factory=dict)
+    _read_lines: object = None
+    _commands_expiry_ns: int = 0
+    _former_leaders: frozenset[str] = frozenset()
     _job_list: Mapping[str, JobStatusPresenter] = field(default_factory=dict)
     _job_list_inputs: object = None
     _runs: Mapping[tuple[str, str], Sequence[JobRunSummary]] = field(default_factory=dict)
@@ -68,17 +70,12 @@ class DashboardStateCache:
     def update_history(self, document: Mapping[str, Any], now: int) -> None:
         """Cache the agent's history of leaders and incidents.
 
-        The first call also adds events from before the dashboard started to its event log.
-
         Raises:
             ValueError: The response is incompatible with this version.
         """
         self.history, self.history_ns = read_history(document), now
-        if not self.is_backfilled:
-            self.is_backfilled = True
-            since = str(self.events[-1]["at"]) if self.events else MAX_TIMESTAMP
-            earlier = [event for event in past_events(self.history) if event["at"] < since]
-            self.events.extend(earlier[: MAX_EVENTS - len(self.events)])
+        self._former_leaders = frozenset(entry.node for entry in self.history.leaderships)
+        self.events.update_history(self.history)
 
     def update_jobs(self, document: Mapping[str, Any], _now: int) -> None:
         """Store a jobs response.
@@ -86,21 +83,31 @@ class DashboardStateCache:
         Raises:
             ValueError: The response is incompatible with this version.
         """
-        jobs = tuple(map(read_job, document.get("jobs", ())))
-        self._job_events = sorted(job_events(jobs), key=itemgetter("at"), reverse=True)
+        self.events.jobs = tuple(map(read_job, document.get("jobs", ())))
 
-    def update_job_status(self, document: Mapping[str, Any], _now: int) -> None:
+    def update_job_status(self, document: Mapping[str, Any], now: int) -> None:
         """Store a job status response; raise ValueError if it is incompatible."""
         self.job_status = report = decode_job_document(JobStatusReport, document)
         self.job_status_error = ""
-        # A generated name changes with its command, so the crontabs need not be read at each poll.
         lines = [
             (job.job, line.file, line.number, line.schedule, line.nodes)
             for job in report.jobs
             for line in job.lines
         ]
-        if lines != self._labelled_lines:
-            self._labels, self._labelled_lines = self.read_labels(report), lines
+        if lines != self._read_lines or now >= self._commands_expiry_ns:
+            by_line = self.read_commands(report)
+            commands = {
+                (job.job, job.election): next(filter(None, map(by_line.get, job.lines)), "")
+                for job in report.jobs
+            }
+            if commands != self._commands:
+                self._commands, self._short_commands = commands, short_commands(report, by_line)
+            self._read_lines = lines
+            self._commands_expiry_ns = now + COMMANDS_MAX_AGE_NS * (1 + len(report.jobs) // JOBS_PER_MAX_AGE)
+
+    def command_of(self, job: JobStatusPresenter | None) -> str:
+        """Return a job's whole command, or "" if this user cannot read its line on this node."""
+        return self._commands.get((job.status.job, job.status.election), "") if job else ""
 
     def update_runs(self, document: Mapping[str, Any], _now: int) -> None:
         """Store the runs in the job status response of one name; raise ValueError if it is incompatible."""
@@ -129,7 +136,14 @@ class DashboardStateCache:
     def update_verdict(self, document: Mapping[str, Any], now: int) -> None:
         """Store a verdict with its status; raise ValueError if it is incompatible."""
         self.verdict, self.verdict_error = read_verdict(document), ""
+        self.events.outages.observe(
+            self.verdict.view, self.verdict.report.now_ms, was_offline=not self.is_online
+        )
         self.view, self.status_ns, self.is_online = self.verdict.view, now, True
+
+    def short_names(self, view: ClusterStatusView) -> ShortNames:
+        """Return the short names of the servers and the nodes, including former leaders."""
+        return ShortNames.of(view, self._former_leaders)
 
     def update_safeguards(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a safeguards response; raise ValueError if it is incompatible."""
@@ -140,23 +154,15 @@ class DashboardStateCache:
         if self.job_status is None or self.verdict is None:
             return {}
         inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations
-        if inputs != self._job_list_inputs:
-            jobs = with_labels(summarize_jobs(*inputs), self._labels)
+        if (inputs, self._short_commands) != self._job_list_inputs:
+            jobs = with_commands(summarize_jobs(*inputs), self._short_commands)
             self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}
-            self._job_list_inputs = inputs
+            self._job_list_inputs = inputs, self._short_commands
         return self._job_list
 
     def add_event(self, event: StreamEvent) -> None:
-        """Add an event from the agent to the dashboard's event log, which is ordered newest first."""
-        self.events.appendleft(event)
-
-    def all_events(self) -> list[StreamEvent]:
-        """Return the event log merged with the jobs' failures and recoveries, newest first."""
-        # A merge keeps the log's own order, even if the clock was set back between two events.
-        merged = merge(
-            self.events, self._job_events, key=lambda event: str(event.get("at", "")), reverse=True
-        )
-        return list(islice(merged, MAX_EVENTS))
+        """Store an event from the agent's stream."""
+        self.events.add(event)
 
     def status_at(self, now: int) -> ClusterStatusView | None:
         """Return the cached agent status, with its countdowns adjusted for the time since it arrived."""

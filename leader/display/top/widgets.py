@@ -19,17 +19,14 @@ from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Static
 
-from leader.display.job_list import MIN_DIFFERING_CHARS
 from leader.display.table import EMPTY_VALUE, GAP, StyledText, TableColumn, TableData, TableRow
 from leader.display.terminal import fit_columns
 from leader.display.top.frames import FRAME_COLUMNS, FRAME_ROWS, Frame
 from leader.display.top.lines import ScreenLine, align, clip, line_width, wrap
 from leader.display.top.panes import PaneRows
-from leader.jobs.crontab.command_labels import DISTINCT_CHARS
 
 NAME_SHARE = 0.4
 """The part of the width that the first column keeps before others are dropped."""
-MIN_COMMAND_WIDTH = 12
 MAX_REMEMBERED_WIDTH = 10
 """Enough for the values that change all the time, such as durations and usual results."""
 ASCII_REPLACEMENTS = dict(zip("·•✔✘▸○●─│━┃░…╭╮╰╯▁▂▃▄▅▆▇█↑↓", ".*+x>o*-|=|x~++++_.:-=+#@^v", strict=True))
@@ -209,8 +206,8 @@ class LiveTable(IncrementalRepaintWidget, can_focus=True):
         visible = list(by_key.values())
         name, *others = (replace(column, is_note=False) for column in self._columns)
         share = int(NAME_SHARE * width)
-        self._min_name_width = max(self._min_name_width, _min_name_width([row[0] for row in visible]))
-        name = replace(name, min_width=min(self._min_name_width, share), preferred_width=share)
+        self._min_name_width = max([self._min_name_width, *(cell_len(row[0].text) for row in visible)])
+        name = replace(name, min_width=min(self._min_name_width, share))
         table = TableData(name, *others)
         table.rows = [tuple(cell for _, cell in self._widest), *visible]
         rows = [tuple(StyledText(column.title) for column in self._columns), *visible]
@@ -275,20 +272,6 @@ class PaneTable(LiveTable):
         # Otherwise the letters that arrive with it, as over a slow link, would be taken for commands.
         Binding("slash", "app.filter", priority=True),
     ]
-
-
-def _min_name_width(names: Sequence[StyledText]) -> int:
-    """Return the width that keeps names whole, and tells commands apart. Only those have a narrow form."""
-    commands = {name.narrow_text for name in names if name.narrow_text}
-    begin_alike = len({command[:MIN_DIFFERING_CHARS] for command in commands}) < len(commands)
-    command_width = DISTINCT_CHARS + 1 if begin_alike else MIN_COMMAND_WIDTH
-    return max((command_width if name.narrow_text else _name_width(name.text) for name in names), default=0)
-
-
-def _name_width(text: str) -> int:
-    """Return the width of a name without its label. The gap between them leaves room for an ellipsis."""
-    name, gap, _label = text.partition("  ")
-    return cell_len(name + gap)
 
 
 def _styled(line: ScreenLine, style: str) -> ScreenLine:

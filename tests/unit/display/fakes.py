@@ -12,7 +12,6 @@ from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.top.app import TopApp
 from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
 from leader.http_server.http import json_line
-from leader.jobs.crontab.command_labels import job_labels
 from leader.model.job_status import JobStatusReport, LateRunForecast
 from leader.model.run_log import RunListing
 from leader.problems.model import Problem
@@ -59,6 +58,7 @@ class FakeAgent:
         self.safeguard_report_if_paused: SafeguardReport | None = None
         self.attempts: dict[str, int] = {}
         self.forecasts: tuple[LateRunForecast, ...] = ()
+        self.short_names = {"python3-5ge4jrtqge": "python3"}
         self.problems: tuple[Problem, ...] = ()
         """Added to those that follow from the view."""
         self.leaders: dict[str, str] = {}
@@ -92,7 +92,7 @@ class FakeAgent:
         return {"attempts": self.attempts}
 
     async def annotations(self, _job: str = "") -> Mapping[str, Any]:
-        return json.loads(json_line({"forecasts": self.forecasts}))
+        return json.loads(json_line({"forecasts": self.forecasts, "short_names": self.short_names}))
 
     async def scanned_leaders(self) -> Mapping[str, str]:
         return self.leaders
@@ -119,9 +119,6 @@ class FakeAgent:
 
     def read_commands(self, _report: JobStatusReport) -> dict:
         return self.commands
-
-    def read_labels(self, report: JobStatusReport):
-        return job_labels(report, self.commands)
 
     async def runs(self, _job) -> Mapping[str, Any]:
         if self.listing is None:

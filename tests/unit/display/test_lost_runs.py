@@ -17,7 +17,6 @@ def test_screens_show_a_failing_job_before_one_line_for_all_recovered_jobs():
     """They count that line as one problem."""
     verdict = verdict_of(jobs=(*RECOVERED_JOBS, replace(job("failed", 0), in_trouble=True)))
     texts = screens(verdict) | {"health": evaluate_health(verdict, is_terminal=True)[1]}
-    assert FOLDED not in texts.pop("top")  # its table has these jobs
     for text in texts.values():
         assert text.index("job report failed") < text.index(FOLDED)
         assert text.count("in the last hour") == 1

@@ -6,13 +6,13 @@ import pytest
 from rich.cells import cell_len
 
 from leader.base.durations import MINUTE_NS
-from leader.base.snapshot import JobView, LeadershipHistoryView, RunView
+from leader.base.snapshot import LeadershipHistoryView, RunView
 from leader.display.top.header import DashboardHeaderData, render_header
 from leader.display.top.layout import Layout
 from leader.display.top.lease_lines import progress_bar
 from leader.display.top.model import DashboardStateCache
-from leader.display.top.past import job_events
 from leader.display.top.widgets import is_utf8
+from leader.display.verdict import verdict_messages
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
 from leader.problems.model import Problem
 from leader.problems.verdict import Verdict
@@ -32,7 +32,7 @@ from tests.unit.display.examples import (
     vote,
 )
 from tests.unit.display.fakes import WALL_MS, FakeAgent, screen, shows, top
-from tests.unit.display.job_examples import JOBS, SCHEDULED, UNNAMED, UNNAMED_COMMANDS
+from tests.unit.display.job_examples import JOBS, SCHEDULED
 
 ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 FAILING = replace(
@@ -90,45 +90,45 @@ def test_overview_is_critical_while_agent_is_offline() -> None:
 
 
 def test_overview_header_counts_problems_that_do_not_fit() -> None:
-    """The worst problem keeps its command."""
+    """The worst problem keeps its remedy."""
     data = overview_data(ALL_HEALTHY)
-    problems = tuple(Problem("server-down", f"server {n} is down", command="leader doctor") for n in range(9))
+    problems = tuple(Problem("server-down", f"server {n} is down", subject=str(n)) for n in range(9))
     verdict = replace(data.verdict, report=replace(data.verdict.report, problems=problems))
     lines = [
         "".join(cell.text for cell in line)
         for line in render_header(replace(data, verdict=verdict), Layout(80, 14))
     ]
-    assert sum(line.startswith("warning") for line in lines) == 3
-    assert row(lines, "do").endswith("leader doctor  (6 more problems: leader status)")
+    assert sum(line.startswith("warning") for line in lines) == 2
+    assert "has 9 problems (7 more in leader doctor)" in lines[0]
+    assert row(lines, "do") == f"do         {verdict_messages(verdict)[0].remedy}"
 
 
-def test_header_names_only_the_worst_job_and_points_to_enter() -> None:
+def test_header_names_only_the_first_two_failing_jobs() -> None:
     """The table has the other failures, however much room there is."""
     lines = rendered_lines(FAILING)
-    assert sum(line.startswith("warning") for line in lines) == 1
-    assert row(lines, "do").endswith("select the job and press Enter")
+    assert sum(line.startswith("warning") for line in lines) == 2
+    assert "more in" not in lines[0]
 
 
 @pytest.mark.parametrize("view", [ALL_HEALTHY, FAILING, NO_MAJORITY, VACANT, PAUSED, large(50, 200)])
-async def test_small_terminal_shows_the_leader_and_15_jobs(view) -> None:
-    """The header has at most six rows."""
-    agent, names = FakeAgent(view), [f"task-{number:02}" for number in range(15)]
+async def test_terminal_without_panels_shows_the_leader_and_14_jobs(view) -> None:
+    """The header has at most seven rows."""
+    agent, names = FakeAgent(view), [f"task-{number:02}" for number in range(14)]
     agent.job_report = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=name) for name in names))
-    async with top(agent, (80, 24)) as pilot:
+    async with top(agent, (79, 24)) as pilot:
         await shows(pilot, *names)
         assert screen(pilot).splitlines()[1].startswith("leader ")
 
 
-@pytest.mark.parametrize(("named", "has_column"), [(1, True), (4, False)])
-async def test_name_column_is_shown_only_if_most_names_are_generated(named: int, *, has_column: bool) -> None:
-    """The filter finds a generated name either way."""
+async def test_filter_finds_a_job_by_its_exact_name() -> None:
+    """The row has only the short one."""
     agent = FakeAgent()
-    agent.job_report, agent.commands = replace(JOBS, jobs=JOBS.jobs[:named] + UNNAMED.jobs), UNNAMED_COMMANDS
+    agent.job_report = JOBS
     async with top(agent, (140, 40)) as pilot:
-        await shows(pilot, "app:stock")
-        assert ("NAME" in screen(pilot)) is has_column
-        await pilot.press("/", *"bbb")
-        await shows(pilot, f"1 of {named + 3} jobs", "app:stock")
+        await shows(pilot, "python3")
+        assert "5ge4" not in screen(pilot)
+        await pilot.press("/", *"5ge4")
+        await shows(pilot, "1 of 4 jobs", "│ python3 ")
 
 
 @pytest.mark.parametrize("size", [(60, 15), (80, 24), (140, 40)])
@@ -166,7 +166,7 @@ def test_last_free_row_of_the_header_shows_the_line_with_a_fault() -> None:
     servers = (replace(HEALTHY.instances[0], votes=False), *HEALTHY.instances[1:3])
     data = overview_data(replace(ALL_HEALTHY, instances=servers, elections=(DEFAULT,)))
     data = replace(data, verdict=replace(data.verdict, reminders="alerts are muted"))
-    lines = ["".join(cell.text for cell in line) for line in render_header(data, Layout(150, 24))]
+    lines = ["".join(cell.text for cell in line) for line in render_header(data, Layout(150, 14))]
     assert not any(line.startswith("nodes ") for line in lines)
     assert any(line.startswith("Redis ") and "no vote" in line for line in lines)
 
@@ -254,19 +254,6 @@ def test_progress_bar_scales_with_the_remaining_lease() -> None:
     ]  # fmt: skip
 
 
-def test_job_events_are_the_first_failure_and_the_recovery() -> None:
-    """A repeated failure and an active run are none."""
-    runs = [
-        RunView(f"2026-11-25T07:1{place}:00Z", state, "web-1", 1, 0, 0, code)
-        for place, state, code in ((4, "running", None), (3, "done", 0), (2, "failed", 3), (1, "failed", 3))
-    ]
-    events = job_events([JobView("report", "default", 0, 0, tuple(runs))])
-    assert [(event["at"][11:16], event["reason"]) for event in events] == [
-        ("07:11", "job report failed on web-1, exit 3"),
-        ("07:13", "job report recovered on web-1"),
-    ]
-
-
 @pytest.mark.parametrize(
     ("environment", "said"),
     [
@@ -335,17 +322,6 @@ async def test_step_down_needs_no_selection_with_single_election() -> None:
         await pilot.press("d")
         await shows(pilot, "choose an election in pane 1 first")
     assert agent.calls == ["step-down reports"]
-
-
-async def test_events_pane_includes_history_from_before_start() -> None:
-    """Each event appears once."""
-    agent = FakeAgent()
-    agent.past = LeadershipHistoryView(PAST, ())
-    async with top(agent, (100, 24)) as pilot:
-        await shows(pilot, "4 Events")
-        await pilot.press("4")
-        await shows(pilot, "06:59:49 UTC  ended", "the agent stood still for 14 s")
-        assert screen(pilot).count("06:59:49") == 1
 
 
 def test_paused_or_unhealthy_node_announces_no_takeover() -> None:

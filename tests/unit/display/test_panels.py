@@ -1,17 +1,22 @@
 """The panels of `leader top`, on an in-memory terminal."""
 
+import json
 from dataclasses import replace
 
 import pytest
 from rich.cells import cell_len
 
 from leader.base.durations import SECOND_NS
-from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView, StallOrClockJumpView
+from leader.base.snapshot import LeadershipPeriodView
+from leader.display.job_list import JobStatusPresenter
+from leader.display.short_names import ShortNames
 from leader.display.top.cluster_panels import cluster_panels
 from leader.display.top.election_panel import election_panel, timeline
 from leader.display.top.event_panel import event_panel
+from leader.display.top.events import leader_events
 from leader.display.top.layout import Layout
 from leader.display.top.model import DashboardStateCache
+from leader.http_server.http import json_line
 from leader.problems.model import Problem
 from tests.support.polling import eventually
 from tests.unit.display.examples import (
@@ -32,7 +37,7 @@ from tests.unit.display.examples import (
     vote,
 )
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
-from tests.unit.display.job_examples import JOBS, SCHEDULED, WALL_MS
+from tests.unit.display.job_examples import JOBS, LINE, SCHEDULED, WALL_MS
 
 THREE = replace(
     CLUSTER,
@@ -110,42 +115,43 @@ def with_long_names(view):
 # The layout.
 
 
+PANEL_TITLES = "1 Election", "2 Nodes", "3 Redis servers", "4 Events", "5 Jobs"
+
+
 @pytest.mark.parametrize(
     ("size", "job_count", "has_panels"),
-    [
-        *(((80, 24), 7, True), ((80, 24), 8, False), ((79, 50), 1, False)),
-        *(((80, 32), 2000, True), ((80, 31), 2000, False), ((80, 17), 0, True), ((80, 16), 0, False)),
-    ],
+    [((80, 24), 8, True), ((80, 22), 2000, True), ((80, 21), 1, False), ((79, 50), 1, False)],
 )
-async def test_panels_appear_only_if_they_hide_none_of_the_first_15_jobs(size, job_count, has_panels) -> None:
-    """Three nodes need 17 rows, and one more for each job."""
+async def test_panels_need_80x22_however_many_jobs_there_are(size, job_count, has_panels) -> None:
+    """A terminal of 24 rows has only 23 inside tmux."""
     async with top(agent_with_jobs(THREE, job_count), size) as pilot:
-        await shows(pilot, "? help", "web-1", *(f"task-{n:04}" for n in range(min(15, job_count))))
-        assert ("1 Election " in screen(pilot)) is has_panels
+        await shows(pilot, "? help", "web-1", "task-0000")
+        assert {title in screen(pilot) for title in PANEL_TITLES} == {has_panels}
 
 
-@pytest.mark.parametrize("view", [SERVER_DOWN, replace(NO_MAJORITY, instances=NO_MAJORITY.instances[1:4])])
-async def test_problem_keeps_the_panels_on_a_screen_without_a_spare_row(view) -> None:
-    """The jobs scroll instead."""
-    agent = agent_with_jobs(THREE, 7)
+async def test_jobs_scroll_in_their_panel_and_key_5_enlarges_them() -> None:
+    """The frame counts those that are out of view."""
+    async with top(agent_with_jobs(THREE, 15)) as pilot:
+        await shows(pilot, *PANEL_TITLES, "task-0006", "15 jobs", "↓ 8 below")
+        await pilot.press("end")
+        await shows(pilot, *PANEL_TITLES, "task-0014", "↑ 8 above")
+        await pilot.press("5")
+        await shows(pilot, "task-0000", "task-0014")
+
+
+@pytest.mark.parametrize("view", [SERVER_DOWN, NO_MAJORITY, VACANT, UNFIT, with_long_names(large(50, 200))])
+async def test_80x24_keeps_all_panels_and_shows_two_problems_and_a_remedy(view) -> None:
+    """The further problems are too long for the header, and the jobs scroll."""
+    agent = agent_with_jobs(view, 2000)
+    agent.problems = tuple(Problem("drift", f"drift {n} " + "word " * 60, subject=str(n)) for n in range(5))
     async with top(agent) as pilot:
-        await shows(pilot, "task-0006", "4 Events")
-        agent.view = view
-        agent.publish(EVENT)
-        await shows(pilot, "has 1 problem", "1 Election", "silent for 40s", "4 Events", "task-0000", "below")
+        await shows(pilot, *PANEL_TITLES, "task-0000", "task-0001", "below", "? help")
+        titles = [line.split(" ")[0] for line in screen(pilot).partition("╭")[0].splitlines()]
+        first, remedy, second, *_ = filter(None, titles)
+        assert ({first, second} <= {"critical", "warning"}, remedy) == (True, "do")
 
 
-async def test_node_that_leaves_does_not_switch_to_the_panels() -> None:
-    """With three nodes, they would fit."""
-    agent = agent_with_jobs(replace(THREE, nodes=(*THREE.nodes, default_candidate("web-4"))), 7)
-    async with top(agent) as pilot:
-        await shows(pilot, "4 ready")
-        agent.view = THREE
-        agent.publish(EVENT)
-        await shows(pilot, "3 ready: web-1, web-2, web-3")
-
-
-@pytest.mark.parametrize(("job_count", "event_lines"), [(2, 8), (20, 4), (2000, 3)])
+@pytest.mark.parametrize(("job_count", "event_lines"), [(15, 8), (20, 4), (2000, 3)])
 async def test_events_get_the_rows_that_the_jobs_do_not_need(job_count, event_lines) -> None:
     """They take at most a quarter of the screen."""
     async with top(agent_with_jobs(THREE, job_count), (100, 40)) as pilot:
@@ -157,7 +163,7 @@ async def test_events_get_the_rows_that_the_jobs_do_not_need(job_count, event_li
         assert jobs - events - 2 == event_lines
 
 
-@pytest.mark.parametrize("size", [(80, 34), (100, 34), (140, 40)])
+@pytest.mark.parametrize("size", [(80, 34), (100, 34), (140, 34)])
 async def test_200_nodes_7_servers_and_50_elections_with_long_names_stay_readable(size) -> None:
     """The faulty node and server come first, and each name keeps the end in which it differs."""
     view = large(50, 200)
@@ -170,13 +176,14 @@ async def test_200_nodes_7_servers_and_50_elections_with_long_names_stay_readabl
         assert {(cell_len(line), line[-1] in "╮│╯") for line in framed} == {(size[0], True)}
 
 
-async def test_80x24_lists_15_of_2000_jobs_with_long_names_that_differ_at_their_ends() -> None:
+async def test_enlarged_jobs_at_80x24_keep_the_ends_of_long_names() -> None:
     """The header still names the leaders."""
     agent = agent_with_jobs(with_long_names(large(50, 200)), 2000)
     jobs = (replace(job, job=f"{'synchronise-' * 4}{job.job}") for job in agent.job_report.jobs)
     agent.job_report = replace(JOBS, jobs=tuple(jobs))
     async with top(agent) as pilot:
-        await shows(pilot, "node-000", *(f"task-{number:04}" for number in range(15)))
+        await pilot.press("5")
+        await shows(pilot, "node-000", *(f"task-{number:04}" for number in range(13)))
 
 
 @pytest.mark.parametrize("width", [80, 81, 119, 120, 200])
@@ -199,7 +206,9 @@ def test_panels_fill_their_width_and_contain_no_control_character(view, width) -
     lines = [
         *election_panel(view, past, WALL_MS, width),
         *cluster_panels(view, Layout(width, 40, 5)),
-        *events_of(view, past, width=width),
+        *event_panel(
+            list(leader_events(past, ShortNames(), has_election_names=True)), 0, WALL_MS, (width, 8)
+        ),
     ]
     assert {(cell_len(line), line.isprintable()) for line in text_of(lines).split("\n")} == {(width, True)}
 
@@ -340,62 +349,44 @@ def test_nodes_show_load_and_memory_from_120_columns(width, has_load) -> None:
     assert {cell.style for cell in lines[0] if "─" in cell.text} == {"dim"}
 
 
-# Events.
-
-
-def events_of(view, past, incidents=(), width=100):
-    """Draw six events."""
-    return event_panel(view, LeadershipHistoryView(past, incidents), WALL_MS, width, 8)
-
-
-def test_events_are_sentences_with_their_causes_newest_first() -> None:
-    """A hand-over is one event."""
-    freeze = StallOrClockJumpView("frozen", "2026-11-25T07:46:00Z", 0, 4000, "this node froze for 4 s")
-    assert words_of(events_of(THREE, HISTORY, (freeze,)))[1:-2] == [
-        "│ 07:50:00 web-1 took over, after up to 1m without a leader │",
-        "│ 07:49:00 web-3 stopped leading: the agent's reason │",
-        "│ 07:46:00 this node froze for 4 s │",
-        "│ 07:45:00 web-3 took over from web-2: an operator asked for it │",
-        "│ 07:42:10 web-2 began to lead │",
-    ]
-
-
-@pytest.mark.parametrize(
-    ("cause", "sentence"),
-    [
-        ("unfit", "web-2 stopped leading: the agent's reason"),
-        ("a-newer-cause", "web-2 stopped leading: the agent's reason"),
-        ("paused", "web-2 stopped leading: web-2 was paused"),
-        ("unseen", "this node last saw web-2 lead"),
-    ],
-)
-def test_event_about_an_end_claims_only_what_is_known(cause, sentence) -> None:
-    """A cause without a sentence of its own gets the agent's."""
-    past = (leadership("web-2", "07:00:00", "07:45:00", cause),)
-    assert words_of(events_of(THREE, past))[1] == f"│ 07:45:00 {sentence} │"
-
-
-def test_failover_of_many_elections_is_one_event() -> None:
-    """It would fill the panel otherwise."""
-    view = large(50, 2)
-    past = tuple(replace(entry, election=it.election) for entry in HISTORY[1:] for it in view.elections)
-    lines = words_of(events_of(view, past, width=140))
-    assert "web-3 took over 50 elections from web-2" in lines[2]
-
-
 # Jobs and key hints.
 
 
-async def test_wide_screen_shows_the_runs_of_the_selected_job() -> None:
-    """An `is-leader` job that only asks has the facts of its line instead."""
+@pytest.mark.parametrize(
+    ("size", "key"), [((140, 40), "0"), ((120, 30), "0"), ((80, 40), "0"), ((80, 30), "5")]
+)
+async def test_large_screen_shows_the_command_and_the_runs_of_the_selected_job(size, key) -> None:
+    """An `is-leader` job that only asks has no runs, and this user cannot read its line."""
     agent = FakeAgent(THREE)
-    agent.job_report = JOBS
-    async with top(agent, (130, 30)) as pilot:
-        await shows(pilot, "╭─ send-mails ", "07:51:09  exit 75  web-1  900ms")
+    agent.job_report, agent.commands = JOBS, {LINE: "leader once send-mails -- /srv/mail --all >/dev/null"}
+    async with top(agent, size) as pilot:
+        await pilot.press(key)
+        await shows(pilot, "╭─ send-mails ", agent.commands[LINE], "07:51:09  web-1  900ms  exit 75")
         await pilot.press("end")
-        await shows(pilot, "╭─ python3 ", "schedule")
-        await pilot.resize_terminal(129, 30)
+        await shows(pilot, "╭─ python3 ", "/etc/cron.d/jobs:2  user root", "only asks who leads")
+        assert "/srv/mail" not in screen(pilot)
+        await pilot.resize_terminal(size[0], 29)
         await eventually(lambda: "╭─ python3 " not in screen(pilot))
+
+
+async def test_140x40_shows_15_jobs_above_the_events_and_the_selected_job() -> None:
+    """The lower panels also take the rows that Jobs does not need."""
+    async with top(agent_with_jobs(THREE, 15), (140, 40)) as pilot:
+        await shows(pilot, *PANEL_TITLES, "task-0014")
+        lines = screen(pilot).splitlines()
+        assert ("task-0014" in lines[26], "4 Events" in lines[28], "task-0000" in lines[28]) == (True,) * 3
+
+
+def test_changed_command_of_a_named_job_is_read_again() -> None:
+    """Neither its name nor its line number changes. The crontab is not read at each poll."""
+    commands, document = {LINE: "old"}, json.loads(json_line(replace(JOBS, jobs=(SCHEDULED,))))
+    state, job = DashboardStateCache(lambda _report: commands), JobStatusPresenter(SCHEDULED, None, WALL_MS)
+    state.update_job_status(document, 0)
+    commands[LINE] = "new"
+    state.update_job_status(document, 29 * SECOND_NS)
+    assert state.command_of(job) == "old"
+    state.update_job_status(document, 30 * SECOND_NS)
+    assert state.command_of(job) == "new"
 
 
 @pytest.mark.parametrize(

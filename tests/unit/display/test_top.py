@@ -47,8 +47,6 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
 
     async with top(agent, size) as pilot:
         await eventually(lambda: pilot.app.state.history == agent.past)
-        agent.publish(GAINED)
-        await eventually(lambda: pilot.app.state.events[0] == GAINED)
         for key in "012345":
             await pilot.press(key)
             await capture()
@@ -70,8 +68,6 @@ async def test_top_refreshes_immediately_on_event(monkeypatch: pytest.MonkeyPatc
         agent.view = LEADING
         agent.publish(GAINED)
         await shows(pilot, "8.2s")
-        await pilot.press("4")
-        await shows(pilot, "03:04:05", "gained")
 
 
 async def test_one_stalled_redraw_does_not_delay_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,12 +82,12 @@ async def test_one_stalled_redraw_does_not_delay_the_next(monkeypatch: pytest.Mo
         await shows(pilot, "web-9")
 
 
-async def test_empty_events_pane_points_to_history_command() -> None:
+async def test_empty_events_pane_says_since_when_it_has_watched() -> None:
     """No event has arrived since top started."""
-    async with top(FakeAgent()) as pilot:
+    async with top(FakeAgent(replace(HEALTHY, jobs=()))) as pilot:
         await shows(pilot, "web-1")
         await pilot.press("4")
-        await shows(pilot, "none yet", "leader history")
+        await shows(pilot, "none yet", "nodes and servers since 07:52:10")
 
 
 async def test_top_election_details_follow_leadership_changes() -> None:

@@ -13,7 +13,7 @@ from leader.model.run_log import ListedRun, RunListing
 from tests.support.polling import eventually
 from tests.unit.display.examples import HEALTHY, LED, NO_MAJORITY
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
-from tests.unit.display.job_examples import FAILED, JOBS, SCHEDULED, UNNAMED, UNNAMED_COMMANDS, WALL_MS
+from tests.unit.display.job_examples import FAILED, JOBS, LINE, SCHEDULED, UNNAMED, UNNAMED_COMMANDS, WALL_MS
 from tests.unit.problems.safeguard_examples import healthy_state, report_of
 
 LEADING = replace(HEALTHY, elections=(LED,), jobs=())
@@ -31,14 +31,16 @@ def agent_with(report=JOBS, view=LEADING) -> FakeAgent:
     return agent
 
 
-async def test_first_screen_lists_at_least_14_jobs_and_formats_only_visible_ones(monkeypatch) -> None:
+async def test_first_screen_formats_only_the_visible_jobs(monkeypatch) -> None:
     """The header is at its largest for a healthy cluster."""
     agent = agent_with(MANY, replace(HEALTHY, jobs=()))
     agent.safeguard_report = report_of(healthy_state("abc"))
     formatted, job_row = set(), panes._job_row
-    monkeypatch.setattr(panes, "_job_row", lambda job: formatted.add(job.status.job) or job_row(job))
+    monkeypatch.setattr(
+        panes, "_job_row", lambda job, names: formatted.add(job.status.job) or job_row(job, names)
+    )
     async with top(agent) as pilot:
-        await shows(pilot, " OK ", "press g", "job-0000", "job-0013")
+        await shows(pilot, " OK ", "press g", "job-0000", "job-0005")
         await pilot.press("end", "up", "enter")
         await shows(pilot, "job job-1998")
     assert len(formatted) < 60
@@ -137,7 +139,7 @@ async def test_unattended_table_stays_at_the_top_when_its_first_job_recovers() -
 
 async def test_job_table_counts_its_jobs_and_the_rows_out_of_view() -> None:
     """The numbers follow scrolling and filtering."""
-    async with top(agent_with(replace(MANY, jobs=MANY.jobs[:40]))) as pilot:
+    async with top(agent_with(replace(MANY, jobs=MANY.jobs[:40])), (79, 24)) as pilot:
         await shows(pilot, "job-0010", "below")
         hidden = 40 - screen(pilot).count("job-00")
         await shows(pilot, f"\n40 jobs  ↓ {hidden} below\n")
@@ -147,25 +149,40 @@ async def test_job_table_counts_its_jobs_and_the_rows_out_of_view() -> None:
         await shows(pilot, "\n10 of 40 jobs\n")
 
 
-@pytest.mark.parametrize("size", [(80, 24), (140, 40)])
-async def test_long_command_is_cut_before_took_and_schedule_are_dropped(size) -> None:
+@pytest.mark.parametrize(
+    ("size", "titles"), [((80, 24), ["NEXT"]), ((140, 40), ["TOOK", "SCHEDULE", "NODE"])]
+)
+async def test_command_has_its_own_column_which_is_cut_to_fit(size, titles) -> None:
     """The other job's name stays whole."""
-    unnamed, named = (
-        UNNAMED.jobs[0],
-        replace(JOBS.jobs[-1], job="send-reminder-mails", recent=("failed",) * 10),
-    )
+    unnamed, named = UNNAMED.jobs[0], replace(JOBS.jobs[-1], job="send-reminders", recent=("failed",) * 10)
     agent = agent_with(replace(JOBS, jobs=(unnamed, named)))
     agent.commands = {unnamed.lines[0]: "rsync" + " --exclude=cache" * 12}
     async with top(agent, size) as pilot:
-        await shows(pilot, "rsync --excl", "│ send-reminder-mails ", "TOOK", "SCHEDULE")
+        await shows(pilot, "COMMAND", "│ send-reminders ", *titles)
+        assert re.search(r"│ php\S* .* rsync --exclude=.*… │", screen(pilot))
+
+
+async def test_job_has_one_name_in_its_row_its_dialogs_and_the_notification() -> None:
+    """The agent gets the exact name."""
+    job = replace(JOBS.jobs[-1], job="backup-5ge4jrtqge", lines=(replace(LINE, guard="leader-once"),))
+    agent = agent_with(replace(JOBS, jobs=(job,)))
+    agent.short_names = {job.job: "backup"}
+    async with top(agent, (140, 40)) as pilot:
+        for key, text in (("0", "╭─ backup "), ("x", "Disable backup?"), ("y", "backup is disabled")):
+            await pilot.press(key)
+            await shows(pilot, text)
+            assert job.job not in screen(pilot)
+        await pilot.press("enter", "enter")
+        await shows(pilot, "backup failed on web-1")
+    assert agent.calls[0] == f"disable {job.job} default"
 
 
 async def test_long_location_does_not_displace_took_and_schedule() -> None:
-    """The user cannot read the line, so a location that fits would be kept before them."""
+    """The user cannot read the line."""
     job = UNNAMED.jobs[0]
     line = replace(job.lines[0], file="/etc/cron.d/nightly-maintenance-of-the-shop-database")
     async with top(agent_with(replace(JOBS, jobs=(replace(job, lines=(line,)), JOBS.jobs[-1])))) as pilot:
-        await shows(pilot, job.job, "TOOK", "SCHEDULE")
+        await shows(pilot, "php", "TOOK", "SCHEDULE")
 
 
 async def test_column_returns_when_the_long_cell_that_displaced_it_is_gone() -> None:
@@ -202,7 +219,9 @@ async def test_narrow_table_names_the_node_of_a_run_outside_the_leader(view, nod
     """The header shows only the leader, so the run would seem to be there. Names often differ at the end."""
     async with top(agent_with(report_with_run_on(node), view), (width, 24)) as pilot:
         await shows(pilot, "reindex", "NODE")
-        assert re.search(rf"^(│ )?reindex .* running +1m1s .*{re.escape(node)}", screen(pilot), re.MULTILINE)
+        assert re.search(
+            rf"^(│ )?reindex .* running +1m1s .*{node.split('.')[0]} ?", screen(pilot), re.MULTILINE
+        )
 
 
 async def test_run_on_the_leader_displaces_no_column() -> None:
@@ -212,13 +231,10 @@ async def test_run_on_the_leader_displaces_no_column() -> None:
         assert "NODE" not in screen(pilot)
 
 
-async def test_next_run_has_no_countdown_without_a_majority() -> None:
-    """The countdown returns with the majority."""
-    agent = agent_with(replace(JOBS, jobs=(SCHEDULED,)), NO_MAJORITY)
-    async with top(agent) as pilot:
-        await shows(pilot, "never run  unknown")
-        agent.view = LEADING
-        await shows(pilot, "never run       1h")
+async def test_next_run_keeps_its_countdown_without_a_majority() -> None:
+    """The header says why nothing starts."""
+    async with top(agent_with(replace(JOBS, jobs=(SCHEDULED,)), NO_MAJORITY)) as pilot:
+        await shows(pilot, "no job can start", "never run    1h")
 
 
 async def test_key_hints_say_that_pause_affects_the_node() -> None:

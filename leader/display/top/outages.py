@@ -1,0 +1,110 @@
+"""The losses and returns of nodes and Redis servers, found by comparing the agent's successive statuses.
+
+The agent keeps no history of them. But its status says since when a node or a server has been silent, so an
+outage that lasts when `top` starts gets its true time. One that ended before that is unknown.
+"""
+
+from collections import deque
+from enum import StrEnum
+from typing import NamedTuple
+
+from leader.base.snapshot import ClusterStatusView, RedisServerView, node_details
+
+MAX_CHANGES = 500
+
+
+class ChangeKind(StrEnum):
+    """What happened. The values are shown in the column EVENT."""
+
+    NODE_SILENT = "node-silent"
+    NODE_STOPPED = "node-stopped"
+    NODE_LEFT = "node-left"
+    """It is no longer listed, and the agent does not report it as stopped."""
+    NODE_JOINED = "node-joined"
+    NODE_BACK = "node-back"
+    SERVER_SILENT = "server-silent"
+    SERVER_WITHOUT_VOTE = "server-no-vote"
+    """It responds, but may not vote."""
+    SERVER_BACK = "server-back"
+
+
+class AvailabilityChange(NamedTuple):
+    """The loss or the return of one node or server. A silence is dated to the last sign of life."""
+
+    at_ms: int
+    kind: ChangeKind
+    name: str
+
+
+class OutageTracker:
+    """Collects the `changes` since `started_ms`, the time of the first status."""
+
+    def __init__(self) -> None:
+        self.started_ms = 0
+        self.changes: deque[AvailabilityChange] = deque(maxlen=MAX_CHANGES)
+        self._is_node_up: dict[str, bool] = {}
+        self._is_server_up: dict[str, bool] = {}
+        self._nodes_unsure_until_ms = self._servers_unsure_until_ms = 0
+
+    def observe(self, view: ClusterStatusView, now_ms: int, *, was_offline: bool) -> None:
+        """Compare a status with the last one. `was_offline` means that the agent did not answer in between.
+
+        An agent that has just restarted or was frozen has not heard from any server yet. And when a majority
+        returns, the other nodes look silent until their next heartbeat. So for one lease afterwards, only
+        returns count. A real loss in that time is recorded a little later, and still with its true time.
+        """
+        is_first = not self.started_ms
+        self.started_ms = self.started_ms or now_ms
+        if was_offline and not is_first:
+            self._nodes_unsure_until_ms = self._servers_unsure_until_ms = now_ms + view.lease_ms
+        self._observe_servers(view, now_ms)
+        if view.tolerates < 0:  # the other nodes' states are unknown
+            self._nodes_unsure_until_ms = now_ms + view.lease_ms
+        else:
+            self._observe_nodes(view, now_ms, is_first=is_first)
+
+    def _observe_servers(self, view: ClusterStatusView, now_ms: int) -> None:
+        for server in view.instances:
+            was_up, loss = self._is_server_up.get(server.name), _server_loss(server, view.lease_ms, now_ms)
+            if loss is None:
+                if was_up is False:
+                    self.changes.append(AvailabilityChange(now_ms, ChangeKind.SERVER_BACK, server.name))
+            elif now_ms < self._servers_unsure_until_ms:
+                continue
+            elif was_up or (was_up is None and loss.at_ms < now_ms):  # or else its beginning is unknown
+                self.changes.append(loss)
+            self._is_server_up[server.name] = loss is None
+
+    def _observe_nodes(self, view: ClusterStatusView, now_ms: int, *, is_first: bool) -> None:
+        others = [node for node in view.nodes if node.name != view.node]
+        up = dict.fromkeys((node.name for node in others if node.seen_ms_ago < view.lease_ms), True)
+        is_sure = now_ms >= self._nodes_unsure_until_ms
+        for name in up:
+            was_up = self._is_node_up.get(name)
+            if was_up is False:
+                self.changes.append(AvailabilityChange(now_ms, ChangeKind.NODE_BACK, name))
+            elif was_up is None and is_sure and not is_first:
+                self.changes.append(AvailabilityChange(now_ms, ChangeKind.NODE_JOINED, name))
+        if not is_sure:
+            self._is_node_up |= up
+            return
+        losses = {name: (ChangeKind.NODE_LEFT, 0) for name, was_up in self._is_node_up.items() if was_up}
+        losses |= {node.name: (ChangeKind.NODE_SILENT, node.seen_ms_ago) for node in others}
+        losses |= {node.name: (ChangeKind.NODE_STOPPED, node.ms_ago) for node in node_details(view).stopped}
+        down = dict.fromkeys(losses.keys() - up.keys(), False)
+        for name in sorted(down):
+            if self._is_node_up.get(name) is not False:
+                kind, ms_ago = losses[name]
+                self.changes.append(AvailabilityChange(now_ms - ms_ago, kind, name))
+        self._is_node_up = up | down
+
+
+def _server_loss(server: RedisServerView, lease_ms: int, now_ms: int) -> AvailabilityChange | None:
+    """Describe a server that is down. One failed request is no loss, but half a lease of them is."""
+    silence_ms = server.answered_ms_ago
+    is_silent = silence_ms is not None and 2 * silence_ms >= lease_ms
+    if server.votes and not (server.problem and is_silent):
+        return None
+    if silence_ms and is_silent:
+        return AvailabilityChange(now_ms - silence_ms, ChangeKind.SERVER_SILENT, server.name)
+    return AvailabilityChange(now_ms, ChangeKind.SERVER_WITHOUT_VOTE, server.name)
