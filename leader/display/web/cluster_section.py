@@ -34,7 +34,7 @@ def cluster_section(data: WebPageData) -> Iterator[Html]:
     tables = {
         "Redis servers": instance_table(view),
         "Elections": election_table(view),
-        "Leaderships": leadership_table(history.leaderships),
+        "Leaderships": leadership_table(history.leaderships, view),
         "Incidents": incident_table(history.incidents),
     }
     yield from (table_section(title, _for_page(table, data.names)) for title, table in tables.items())
