@@ -172,7 +172,7 @@ def _quorum_impact(quorum: QuorumProbeResults) -> str:
     spare, counted = quorum.spare, format_server_share(len(quorum.votes), len(quorum.probes), "vote")
     if spare < 0:
         return f"{counted}: this node cannot lead without {-spare} more"
-    return f"{counted}: " + (f"{spare} more may fail" if spare else "if one more fails, nobody can lead")
+    return f"{counted}: " + (f"{spare} to spare" if spare else "if one more fails, nobody can lead")
 
 
 def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:

@@ -50,7 +50,7 @@ def quorum_of(*examined: RedisProbeResult) -> QuorumProbeResults:
     ("others", "what_it_means"),
     [
         (2, "2 of 3 Redis servers vote: if one more fails, nobody can lead"),
-        (4, "4 of 5 Redis servers vote: 1 more may fail"),
+        (4, "4 of 5 Redis servers vote: 1 to spare"),
     ],
 )
 def test_non_voting_instance_finding_states_remaining_fault_tolerance(
