@@ -30,7 +30,7 @@ def test_status_shows_current_faults_in_bold_and_dims_notes(words: str, style: s
     """A fault that is over lies between the two."""
     report = replace(PROBLEMS, problems=(*PROBLEMS.problems, Problem("incident", "the machine froze")))
     verdict = Verdict(HEALTHY, report, reminders="all alerts are muted for 2h", drain="this node is draining")
-    parts = terminal_status(verdict, summarize_jobs(JOBS, report.problems), None)
+    parts = terminal_status(verdict, summarize_jobs(JOBS, report.problems), None, size=(80, 50))
     assert [part.style for part in parts if isinstance(part, StyledText) and words in part.text] == [style]
 
 
