@@ -327,11 +327,11 @@ def test_nodes_and_servers_list_their_problems_first_in_coloured_frames() -> Non
     view = replace(SERVER_DOWN, nodes=(THREE.nodes[0], replace(THREE.nodes[1], reason=broken), silent))
     lines = cluster_panels(view, Layout(100, 24, 3))
     assert words_of(lines)[1:4] == [
-        f"│ web-2 {broken} ││ c silent for 40s │",
+        "│ web-2 cron fault cron is not running … ││ c silent for 40s │",
         "│ web-3 silent for 1m19s ││ a votes for web-1 0.4 ms │",
         "│ web-1 leads ││ b votes for web-1 0.4 ms │",
     ]
-    assert "no spare" in words_of(lines)[0]
+    assert "none to spare" in words_of(lines)[0]
     assert {cell.style for cell in lines[0] if "─" in cell.text} == {"yellow"}
 
 
