@@ -119,6 +119,7 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .jobs td[data-title^=Recent] { grid-area: marks; font-size: 11px; line-height: 20px }
   .jobs td[data-title=Result] { grid-area: result; font-size: inherit; text-align: right }
   .jobs td[data-title^=Last] { grid-area: last }
+  .marks { display: inline-block; min-width: 10em }
   .jobs td[data-title=Node] { grid-area: node }
   .jobs td[data-title^=Next] { grid-area: next; text-align: right }
   .jobs td:is([data-title=Took], [data-title=Schedule]) { display: none }

@@ -84,12 +84,15 @@ def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQu
         if f"{line.file}:{line.number}" == problem.location
     )
     names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
+    shown_name = data.annotations.shown_name
+    names = [name for name in names if shown_name(name) in text] or names[:MAX_LISTED_NAMES]
     # The link has the exact name, so that a bookmark outlasts changes to other lines.
-    urls = {data.annotations.shown_name(name): query.job_url(name) for name in names[:MAX_LISTED_NAMES]}
+    urls = {shown_name(name): query.job_url(name) for name in names}
     links = {name: element("a", cell(name).text, href=url) for name, url in urls.items()}
     any_name = "|".join(map(re.escape, sorted(links, key=len, reverse=True)))
     words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w@-])", text)]
-    return join([*words, *(part for link in links.values() for part in (" → ", link))])
+    unnamed = links.values() if len(links) == len(urls) else ()
+    return join([*words, *(part for link in unnamed for part in (" → ", link))])
 
 
 def _head(title: str, query: WebPageQuery) -> Iterator[Html]:

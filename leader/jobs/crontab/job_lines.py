@@ -17,6 +17,7 @@ from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT, choose_client_so
 from leader.base.sanitize import looks_generated, printable
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
 from leader.errors import Refused
+from leader.guards.line_name import leading_assignments
 from leader.jobs.crontab.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
 from leader.jobs.crontab.claiming_command import claiming_entry
 from leader.jobs.crontab.command_labels import JobLabels, job_labels, may_be_unnamed
@@ -151,9 +152,22 @@ def read_claiming_commands(
 
 
 def read_short_commands(report: JobStatusReport) -> ShortCommands:
-    """Return the shortened commands for a summary. If all jobs have chosen names, no crontab is read."""
-    has_generated_name = any(looks_generated(job.job) for job in report.jobs)
-    return short_commands(report, read_commands(report)) if has_generated_name else {}
+    """Return the shortened commands for a summary such as `leader status`.
+
+    A summary gets pasted into tickets, so it has only the commands that explain a generated name. Without
+    such a job, no crontab is read.
+    """
+    # A chosen name such as `db-statistics` can look generated.
+    jobs = (job for job in report.jobs if looks_generated(job.job))
+    report = replace(
+        report, jobs=tuple(job for job in jobs if any(line.guard != "once" for line in job.lines))
+    )
+    commands = read_commands(report)
+    return short_commands(report, {line: text for line, text in commands.items() if not _names_job(text)})
+
+
+def _names_job(command: str) -> bool:
+    return "LEADER_JOB" in command and bool(leading_assignments(os.fsencode(command)).get("LEADER_JOB"))
 
 
 def read_labels(report: JobStatusReport) -> JobLabels:

@@ -13,9 +13,11 @@ from leader.display.jobs import CUT_OFF_NOTE
 from leader.display.verdict import verdict_messages
 from leader.display.web.assets import POLICY
 from leader.display.web.chart import MAX_BAR_PX, MAX_BARS, MIN_BAR_PX
+from leader.display.web.cluster_section import MAX_NODE_ROWS
 from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.overview import JOBS_PER_PAGE
 from leader.display.web.page import write_page
+from leader.model.annotations import AnnotationReport
 from leader.model.gap import late_nonce_prefix
 from leader.model.job_status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
 from leader.model.run_log import RunListing
@@ -24,7 +26,7 @@ from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
 from leader.problems.safeguards import Safeguard, SafeguardReason, SafeguardReport
 from leader.problems.verdict import Verdict
-from tests.unit.display.examples import DEFAULT, HEALTHY, PAST, instance, node
+from tests.unit.display.examples import DEFAULT, HEALTHY, PAST, instance, large, node
 from tests.unit.display.job_examples import FAILED, JOBS, LINE, PROBLEMS, SCHEDULED, WALL_MS
 from tests.unit.display.test_top_jobs import LOGGED
 
@@ -308,6 +310,46 @@ def test_problems_link_to_their_jobs() -> None:
     data = replace(DATA, jobs=replace(JOBS, jobs=(SCHEDULED,)), problems=replace(PROBLEMS, problems=problems))
     links = parse_page(data).find("header")[0].links()
     assert links.items() >= {job: f"?job={job}" for job in ("send-mails", "a", "b", "archive")}.items()
+
+
+def test_problem_links_the_jobs_that_it_names_in_full() -> None:
+    """One short name may be the start of another, and the sentence need not name the first jobs."""
+    names = {"php-a": "php", "php-b": "php@app:1", "php-c": "php@app:12", "php-d": "php@app:123"}
+    problem = Problem("drift", "php@app:123, php@app:12 and 2 more differ", jobs=tuple(names))
+    report = replace(PROBLEMS, problems=(problem,))
+    page = parse_page(replace(DATA, problems=report, annotations=AnnotationReport(short_names=names)))
+    assert page.find("section")[0].links() == {"php@app:123": "?job=php-d", "php@app:12": "?job=php-c"}
+
+
+@pytest.mark.parametrize(("recent", "notes"), [(("done", "missed"), []), (("done",), ["had 1 missed run"])])
+def test_recovered_job_has_a_note_only_if_its_marks_lack_the_lost_run(recent, notes) -> None:
+    """The note does not repeat the job's name."""
+    problem = Problem("lost-runs", "archive had 1 missed run", election="default", job="archive")
+    jobs = replace(JOBS, jobs=(replace(SCHEDULED, recent=recent),))
+    page = parse_page(replace(DATA, jobs=jobs, problems=replace(PROBLEMS, problems=(problem,))))
+    assert page.texts("small") == notes
+
+
+def test_jobs_that_are_not_due_yet_are_counted_and_found_by_their_short_name() -> None:
+    """They have no row in the picture of the day. An agent that has not read Redis cannot tell."""
+    annotations = AnnotationReport(
+        short_names={"archive": "tar@jobs:2"}, not_due_yet={"default": ["archive"]}
+    )
+    page = parse_page(replace(DATA, annotations=annotations), search="TAR@")
+    assert [(row["Job"], row["Result"]) for row in page.rows()] == [("tar@jobs:2", "not due yet")]
+    assert ("1 not due yet" in page.texts("span"), page.texts("a").count("tar@jobs:2")) == (True, 1)
+    unsynced = replace(DATA, annotations=annotations, jobs=replace(JOBS, synced=False))
+    assert parse_page(unsynced, search="TAR@").rows()[0]["Result"] == "unknown"
+
+
+def test_node_table_of_a_large_cluster_lists_faults_first_and_counts_the_rest() -> None:
+    """The last of 200 nodes is paused."""
+    view = large(50, 200)
+    view = replace(view, nodes=(*view.nodes[:-1], replace(view.nodes[-1], paused=True)))
+    page = parse_page(replace(DATA, view=view))
+    _, first, *others = page.find("table")[1].find("tr")
+    assert (first.texts("td")[0], len(others)) == (view.nodes[-1].name, MAX_NODE_ROWS - 1)
+    assert "and 180 more nodes: leader top" in page.texts("p")
 
 
 def test_overview_lists_services() -> None:
