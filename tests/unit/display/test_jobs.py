@@ -190,7 +190,7 @@ def test_escape_sequences_in_crontabs_are_not_sent_to_the_terminal() -> None:
     text = "\x1b[2J"
     line = replace(LINE, file=text, user=text, schedule=text, time_zone=text, may_claim=False)
     job = JobStatusPresenter(JobStatus(text, text, (line,)), None, WALL_MS)
-    parts = job_table([job], {line: text}), piped_job_table([job]), *job_details(job, {line: text})
+    parts = job_table([job._replace(command=text)]), piped_job_table([job]), *job_details(job, {line: text})
     assert "\x1b" not in render(*parts, width=None)
 
 
@@ -198,7 +198,10 @@ def test_escape_sequences_in_crontabs_are_not_sent_to_the_terminal() -> None:
 def test_long_and_short_tables_have_the_same_layout(width: int) -> None:
     """They bypass rich's layout."""
     jobs = [*SUMMARIES, JobStatusPresenter(JobStatus("日本語" * 12), None, WALL_MS)]
-    short, long = (render(job_table(jobs * n, {LINE: "[b]x"}), width=width) for n in (1, MAX_LAYOUT_ROWS))
+    short, long = (
+        render(job_table([job._replace(command="[b]x") for job in jobs] * n), width=width)
+        for n in (1, MAX_LAYOUT_ROWS)
+    )
     assert long.startswith(short)
 
 

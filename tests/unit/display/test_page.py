@@ -126,7 +126,10 @@ def data_with_text(text: str) -> WebPageData:
         view,
         LeadershipHistoryView((past,), (StallOrClockJumpView(text, AT, 5, 5, text),)),
         replace(JOBS, jobs=(job, replace(job, election="default"))),
-        replace(PROBLEMS, problems=(Problem("drift", text), Problem("stuck", text, election=text, job=text))),
+        replace(
+            PROBLEMS,
+            problems=(Problem("drift", text), Problem("stuck", f"job {text}", election=text, job=text)),
+        ),
         SafeguardReport("a", 0, (Safeguard(text, text, (SafeguardReason(text),)),)),
         services=[ServiceStatus(text, text, text, True, {})],
     )
@@ -376,7 +379,7 @@ def styles(parent: Element, tag: str) -> dict[str, str | None]:
 def test_each_problem_has_its_remedy_and_notes_are_dim() -> None:
     """A slow run is not red, which would outshine the failure. A job's page has its own remedy."""
     failed = replace(PROBLEMS.problems[0], own_remedy="leader job logs send-mails")
-    slow = Problem("slow", "archive is slow", election="default", job="archive", remedy="wait for it")
+    slow = Problem("slow", "archive is slow", election="default", job="archive", own_remedy="wait for it")
     problems = replace(PROBLEMS, problems=(failed, slow))
     page = parse_page(replace(DATA, problems=problems, reminders="report left all crontabs"))
     header = page.find("header")[0]
