@@ -25,6 +25,15 @@ def terminal_width() -> int:
     return int(value if value.isdecimal() else 0) or os.get_terminal_size(sys.stdout.fileno()).columns or 80
 
 
+def terminal_height() -> int:
+    """Return `LINES` if set, else the terminal's height, else 24."""
+    value = os.environ.get("LINES", "")
+    try:
+        return int(value if value.isdecimal() else 0) or os.get_terminal_size(sys.stdout.fileno()).lines or 24
+    except OSError:
+        return 24
+
+
 def is_coloured() -> bool:
     """Return whether the terminal supports colour and `NO_COLOR` is not set."""
     return not os.environ.get("NO_COLOR") and os.environ.get("TERM") not in {"dumb", "unknown", None}
