@@ -103,7 +103,7 @@ def transition_table(
         TableColumn("BEGAN", rank=2),
         TableColumn("LASTED"),
         TableColumn("ENDED"),
-        TableColumn("THEN NOBODY", rank=1),
+        TableColumn("THEN NO LEADER", rank=1, piped_title="THEN NOBODY"),
         TableColumn("TERM", rank=3),
         TableColumn("BECAUSE", is_note=True),
     )
@@ -180,12 +180,13 @@ def ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: 
     """Return the reason why a node is not eligible to lead, such as being paused, or "" if it is eligible."""
     if node.priority[election.election] == 0:
         return "it only observes: its priority is 0"
-    suffix = f": {node.reason}" if node.reason else ""
     match node_state(node, view.lease_ms):
         case NodeEligibilityState.REJECTED:
             return node.reason
         case NodeEligibilityState.PAUSED | NodeEligibilityState.UNFIT as state:
-            return f"{state}{suffix}"
+            # A pause's reason begins with "by USER".
+            separator = " " if state is NodeEligibilityState.PAUSED else ": "
+            return separator.join(filter(None, (state, node.reason)))
         case NodeEligibilityState.CUT_OFF:
             return "it cannot reach a majority of the Redis servers"
         case NodeEligibilityState.SILENT:

@@ -1,6 +1,6 @@
 """A node's short name, state, style and reason, as every screen shows them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -70,7 +70,7 @@ class NodePresenter(NamedTuple):
     @property
     def is_observer(self) -> bool:
         """Whether it only observes in all its elections."""
-        return self.entry is not None and set(self.entry.roles.values()) == {ElectionRole.OBSERVER}
+        return self.entry is not None and is_observer(self.entry.roles)
 
     @property
     def live_entry(self) -> NodeView | None:
@@ -191,6 +191,11 @@ def count_hidden_nodes(
         is_any_shown = len(running_nodes(shown)) < len(shown)
         parts.append(f"{stopped}{' more' * is_any_shown} stopped")
     return StyledText("; ".join(parts), "yellow" if faulty else NOTE_STYLE)
+
+
+def is_observer(roles: Mapping[str, str]) -> bool:
+    """Return whether a node with these roles only observes in all its elections."""
+    return set(roles.values()) == {ElectionRole.OBSERVER}
 
 
 def running_nodes(nodes: Iterable[NodePresenter]) -> list[NodePresenter]:

@@ -32,12 +32,11 @@ from leader.display.formatting import (
     short_version,
 )
 from leader.display.local_time import time_cell
-from leader.display.nodes import NodePresenter, NodeState, describe_nodes, unlisted_stopped_count
+from leader.display.nodes import is_observer
 from leader.display.servers import describe_server_states
 from leader.display.short_names import ShortNames
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
 
-EMPTY = cell("")
 MAX_SILENT_ROWS = 20
 """The table of nodes shows only the most recently seen. Crashed replicas can leave a thousand names."""
 
@@ -49,7 +48,7 @@ def status_report(view: ClusterStatusView) -> list[OutputPart]:
         *summary_lines(view),
         *section(election_table(view)),
         *section(instance_table(view)),
-        *section(node_table(view, is_piped=True)),
+        *section(node_table(view)),
     ]
 
 
@@ -200,7 +199,7 @@ def _round_trip(milliseconds: float | None) -> str:
 
 
 class NodeEligibilityState(StrEnum):
-    """The values of the piped table's STATE, which scripts rely on. The screens show a `NodeState`.
+    """Whether a node may lead: the piped table's STATE, which scripts rely on. Screens show a `NodeState`.
 
     If several reasons apply, the one listed first is shown.
     """
@@ -213,51 +212,31 @@ class NodeEligibilityState(StrEnum):
     READY = "ready"
 
 
-def node_table(view: ClusterStatusView, *, is_piped: bool = False) -> TableData:
-    """Build a table of the cluster's nodes and their roles.
+def node_table(view: ClusterStatusView) -> TableData:
+    """Build the piped table of the registered nodes and their roles.
 
     If there are several elections, each row lists the elections that the node leads instead of a role.
-    A pipe gets no stopped nodes, and only the states of `NodeEligibilityState`.
     """
     several = len(view.elections) > 1
     only = view.elections[0].election if view.elections else ""
-    table = TableData(
-        TableColumn("NODE", min_width=8),
-        TableColumn("LEADS" if several else "ROLE", min_width=16),
-        TableColumn("STATE"),
-        TableColumn("PRIORITY", rank=2),
-        TableColumn("LAST SEEN", rank=1),
-        TableColumn("VERSION", rank=3),
-        TableColumn("LOAD", rank=4),
-        TableColumn("MEMORY", rank=5),
-        TableColumn("DISK FREE", rank=6, min_width=9),
-        TableColumn("REASON", is_note=True),
-    )
+    titles = "STATE", "PRIORITY", "LAST SEEN", "VERSION", "LOAD", "MEMORY", "DISK FREE", "REASON"
+    table = TableData(*map(TableColumn, ("NODE", "LEADS" if several else "ROLE", *titles)))
     silent = sorted((n for n in view.nodes if n.seen_ms_ago >= view.lease_ms), key=lambda n: n.seen_ms_ago)
     hidden = {node.name for node in silent[MAX_SILENT_ROWS:] if node.name != view.node}
-    for node in describe_nodes(view):
-        entry = node.entry
-        if entry is None and not is_piped:
-            last_seen = cell(format_age(node.seen_ms_ago), node.style)
-            table.add_row(node.name_cell(), EMPTY, node.state_cell(), EMPTY, last_seen, *[EMPTY] * 5)
-        if entry is None or node.name in hidden:
-            continue
+    for node in (each for each in view.nodes if each.name not in hidden):
         table.add_row(
-            node.name_cell(),
-            _led_elections_cell(node, entry.roles) if several else role_cell(entry.roles.get(only, "")),
-            cell(node_state(entry, view.lease_ms)) if is_piped else node.state_cell(),
-            cell(_priority_range(entry.priority)),
+            cell(node.name),
+            _led_elections_cell(node.roles) if several else role_cell(node.roles.get(only, "")),
+            cell(node_state(node, view.lease_ms)),
+            cell(_priority_range(node.priority)),
             cell(format_age(node.seen_ms_ago)),
-            cell(entry.version if is_piped else short_version(entry.version, view.version)),
-            *_vitals(entry.vitals),
-            cell(entry.reason) if is_piped else node.reason_cell(),
+            cell(node.version),
+            *_vitals(node.vitals),
+            cell(node.reason),
         )
     if hidden:
-        remark = cell("`leader status --json` lists them", "dim")
-        state = cell(NodeEligibilityState.SILENT, "dim")
-        table.add_row(cell(f"{len(hidden)} more", "dim"), EMPTY, state, *[EMPTY] * 6, remark)
-    if (count := unlisted_stopped_count(view)) and not is_piped:
-        table.add_row(cell(f"{count} more", "dim"), EMPTY, cell(NodeState.STOPPED, "dim"), *[EMPTY] * 7)
+        remark, state = cell("`leader status --json` lists them"), cell(NodeEligibilityState.SILENT)
+        table.add_row(cell(f"{len(hidden)} more"), cell(""), state, *[cell("")] * 6, remark)
     return table
 
 
@@ -275,18 +254,12 @@ def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
     return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
 
 
-def is_observer(roles: Mapping[str, str]) -> bool:
-    """Return whether a node with these roles only observes in all its elections."""
-    return set(roles.values()) == {ElectionRole.OBSERVER}
-
-
-def _led_elections_cell(node: NodePresenter, roles: Mapping[str, str]) -> StyledText:
+def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
     """Return a table cell listing the elections that a node leads, or `observer` if it can never lead."""
+    if is_observer(roles):
+        return cell("observer")
     led = [election for election, role in roles.items() if role == ElectionRole.HOLDER]
-    if node.is_observer:
-        return cell("observer", "dim")
-    number = f"{len(led)}: " if len(led) > 1 else ""
-    return cell(number + ", ".join(led) if led else "", "bold green" if led else "")
+    return cell((f"{len(led)}: " if len(led) > 1 else "") + ", ".join(led))
 
 
 def _priority_range(priority: Mapping[str, int]) -> str:

@@ -66,7 +66,7 @@ def _election_lines(
     now_ms: int,
     width: int,
 ) -> list[ScreenLine]:
-    """Describe each election in a line. With long names, the lease is left out before the votes are cut."""
+    """Describe each election in a line. With long names, the count of votes goes first, then the lease."""
     has_names = len(view.elections) > 1
     name_width = max(MIN_NAME_WIDTH, (width - FIXED_WIDTH) // 2) if has_names else width // 3
     names = [shorten_name(each.election, name_width) + ": " if has_names else "" for each in elections]
@@ -84,7 +84,13 @@ def _election_lines(
         line += (StyledText(" " * (state_end - line_width(line)) + WIDE_GAP),)
         lease = StyledText("lease ", "dim"), lease_bar(view, election), StyledText(WIDE_GAP)
         marks, count = _votes(view, election)
-        choices = (*lease, *marks, count), (*marks, count), (StyledText("votes ", "dim"), count)
+        needed = count._replace(text=f"{view.majority} needed")
+        choices = (
+            (*lease, *marks, count),
+            (*lease, *marks, needed),
+            (*marks, count),
+            (StyledText("votes ", "dim"), count),
+        )
         lines.append(
             next((line + it for it in choices if line_width(line + it) <= width), line + choices[-1])
         )

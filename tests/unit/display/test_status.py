@@ -71,7 +71,7 @@ def test_node_row_shows_state_and_reason_that_prevent_leading() -> None:
     """The most important of paused, unfit, cut off and silent is shown."""
     good = node("web-9", "candidate")
     for bad, state in (
-        (replace(good, paused=True, fit=False, reason="upgrade"), "paused"),
+        (replace(good, paused=True, fit=False, reason="by root: upgrade"), "paused"),
         (replace(good, fit=False, sees_majority=False, reason="disk full"), "unfit"),
         (replace(good, sees_majority=False), "cut off"),
         (replace(good, seen_ms_ago=CLUSTER.lease_ms), "silent"),
@@ -104,7 +104,7 @@ def test_election_details_rank_candidates_and_explain_ineligibility() -> None:
     """The order is that in which they would claim a vacant election: by priority, then by hash."""
     others = (
         node("web-1", "holder"),
-        replace(node("best", "candidate", 200), paused=True, reason="upgrade"),
+        replace(node("best", "candidate", 200), paused=True, reason="by root: upgrade"),
         replace(node("hot", "candidate", 90), fit=False, reason="load 9.0 per CPU"),
         replace(node("cut", "candidate", 80), sees_majority=False),
         replace(node("gone", "candidate", 70), seen_ms_ago=12_000),
@@ -114,7 +114,7 @@ def test_election_details_rank_candidates_and_explain_ineligibility() -> None:
     text = election_text(DEFAULT, replace(CLUSTER, nodes=others))
     table = text[text.index("RANK") :].splitlines()
     assert [row("\n".join(table), str(place))[1:] for place in range(1, 8)] == [
-        ["best", "200", "900ms ago", "no", "paused: upgrade"],
+        ["best", "200", "900ms ago", "no", "paused by root: upgrade"],
         ["web-1", "100", "900ms ago", "leads", "-"],
         ["hot", "90", "900ms ago", "no", "unfit: load 9.0 per CPU"],
         ["cut", "80", "900ms ago", "no", "it cannot reach a majority of the Redis servers"],
