@@ -230,9 +230,15 @@ def node_table(view: ClusterStatusView) -> TableData:
             cell(node_state(node, view.lease_ms)),
             cell(_priority_range(node.priority)),
             cell(format_age(node.seen_ms_ago)),
+<<<<<<< HEAD
             cell(node.version),
             *_vitals(node.vitals),
             cell(node.reason),
+=======
+            cell(entry.version if is_piped else short_version(entry.version, view.version)),
+            *vitals_cells(entry.vitals),
+            cell(entry.reason) if is_piped else node.reason_cell(),
+>>>>>>> 35260230 (Delete the labels of jobs)
         )
     if hidden:
         remark, state = cell("`leader status --json` lists them"), cell(NodeEligibilityState.SILENT)
@@ -270,7 +276,7 @@ def _priority_range(priority: Mapping[str, int]) -> str:
     return str(highest) if lowest == highest else f"{lowest}-{highest}"
 
 
-def _vitals(vitals: HostResourceUsage | None) -> tuple[StyledText, StyledText, StyledText]:
+def vitals_cells(vitals: HostResourceUsage | None) -> tuple[StyledText, StyledText, StyledText]:
     """Return a node's table cells for load per CPU, memory usage and free space on its fullest disk."""
     if vitals is None:
         return cell(""), cell(""), cell("")

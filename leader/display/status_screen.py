@@ -107,7 +107,7 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: 
     messages, shown = verdict_messages(verdict), jobs[:row_count]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
         shown = jobs
-    yield job_table(shown, {})
+    yield job_table(shown)
     if len(shown) < len(jobs):
         yield _describe_other_jobs(jobs[len(shown) :])
     described = [message.problem for message in messages if message.problem]

@@ -44,8 +44,7 @@ class TableColumn:
         is_note: Whether the text may move below its row. Only for the last column.
         piped_title: The header in piped output, if scripts expect a different one.
         implied_value: A terminal leaves the column out if it has no other value.
-        preferred_width: A width above `min_width`, for which columns beyond `preferred_rank` are dropped.
-        preferred_rank: The highest rank that matters more than `preferred_width`.
+        preferred_width: A width above `min_width`, for which columns of a higher rank are dropped.
         has_narrow_form: Whether its cells change to their `narrow_text` before any column is cut or dropped.
         is_duration: Whether `leader top` aligns it to the right.
     """
@@ -57,7 +56,6 @@ class TableColumn:
     piped_title: str = ""
     implied_value: str = ""
     preferred_width: int = 0
-    preferred_rank: int = 0
     has_narrow_form: bool = False
     is_duration: bool = False
 

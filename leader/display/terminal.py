@@ -88,9 +88,7 @@ def fit_columns(table: TableData, width: int) -> dict[int, int]:
     for index in sorted(widths, key=lambda index: -columns[index].rank):
         rank = columns[index].rank
         needed = [
-            max(size, min(full[kept], columns[kept].preferred_width))
-            if rank > columns[kept].preferred_rank
-            else size
+            max(size, min(full[kept], columns[kept].preferred_width)) if rank > columns[kept].rank else size
             for kept, size in widths.items()
         ]
         if rank and _total(needed) > width:

@@ -12,7 +12,6 @@ from leader.base.durations import SECOND_NS
 from leader.base.scheduling import wait_for_event
 from leader.display.jobs import CrontabCommands
 from leader.display.top.model import DashboardStateCache
-from leader.jobs.crontab.command_labels import JobLabels
 from leader.model.job_status import JobRunSummary, JobStatus, JobStatusReport
 from leader.problems.safeguards import Safeguard, SafeguardReport
 
@@ -93,9 +92,6 @@ class DashboardAgentClient(Protocol):
 
     def read_commands(self, report: JobStatusReport) -> CrontabCommands:
         """Read the jobs' commands from the local crontabs."""
-
-    def read_labels(self, report: JobStatusReport) -> JobLabels:
-        """Read the labels of the jobs with generated names from the local crontabs."""
 
     def events(self) -> AsyncIterator[Mapping[str, Any]]:
         """Stream a status snapshot followed by change events, until the agent closes the stream."""

@@ -153,7 +153,8 @@ class DashboardStateCache:
         """Return the jobs by "name/election", those with problems first."""
         if self.job_status is None or self.verdict is None:
             return {}
-        inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations
+        node_names = ShortNames.of(self.verdict.view)
+        inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations, node_names
         if (inputs, self._short_commands) != self._job_list_inputs:
             jobs = with_commands(summarize_jobs(*inputs), self._short_commands)
             self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}

@@ -10,7 +10,7 @@ from leader.display.history import incident_table, leadership_table
 from leader.display.nodes import describe_nodes, most_relevant, unlisted_stopped_count
 from leader.display.safeguards import safeguard_table
 from leader.display.short_names import ShortNames
-from leader.display.status import _vitals, cluster_notes, election_table, headline, instance_table
+from leader.display.status import cluster_notes, election_table, headline, instance_table, vitals_cells
 from leader.display.table import TableColumn, TableData
 from leader.display.web.markup import Html, element, styled, table_section
 from leader.display.web.model import WebPageData
@@ -60,7 +60,7 @@ def _node_section(view: ClusterStatusView) -> Iterator[Html]:
             node.label(),
             cell(format_age(node.seen_ms_ago)),
             cell(node.entry.version if node.entry else ""),
-            *_vitals(node.live_entry.vitals if node.live_entry else None),
+            *vitals_cells(node.live_entry.vitals if node.live_entry else None),
             node.reason_cell(),
         )
     yield table_section("Nodes", table)

@@ -20,7 +20,6 @@ from leader.errors import Refused
 from leader.guards.line_name import leading_assignments
 from leader.jobs.crontab.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
 from leader.jobs.crontab.claiming_command import claiming_entry
-from leader.jobs.crontab.command_labels import JobLabels, job_labels, may_be_unnamed
 from leader.jobs.crontab.container.scheduler_file import (
     SchedulerCrontab,
     explain_ignored_scheduler,
@@ -168,12 +167,6 @@ def read_short_commands(report: JobStatusReport) -> ShortCommands:
 
 def _names_job(command: str) -> bool:
     return "LEADER_JOB" in command and bool(leading_assignments(os.fsencode(command)).get("LEADER_JOB"))
-
-
-def read_labels(report: JobStatusReport) -> JobLabels:
-    """Return the labels of the jobs with generated names. Without such a job, no crontab is read."""
-    unnamed = replace(report, jobs=tuple(filter(may_be_unnamed, report.jobs)))
-    return job_labels(unnamed, read_commands(unnamed))
 
 
 def read_children(report: JobStatusReport, parents: set[JobKey]) -> list[str]:
