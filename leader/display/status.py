@@ -230,15 +230,9 @@ def node_table(view: ClusterStatusView) -> TableData:
             cell(node_state(node, view.lease_ms)),
             cell(_priority_range(node.priority)),
             cell(format_age(node.seen_ms_ago)),
-<<<<<<< HEAD
             cell(node.version),
-            *_vitals(node.vitals),
+            *vitals_cells(node.vitals),
             cell(node.reason),
-=======
-            cell(entry.version if is_piped else short_version(entry.version, view.version)),
-            *vitals_cells(entry.vitals),
-            cell(entry.reason) if is_piped else node.reason_cell(),
->>>>>>> 35260230 (Delete the labels of jobs)
         )
     if hidden:
         remark, state = cell("`leader status --json` lists them"), cell(NodeEligibilityState.SILENT)
