@@ -39,8 +39,8 @@ echo $? > {SHARED}/drain.code
 SENDMAIL = "#!/bin/sh\ncat > /dev/null\n"
 AWAITED = re.compile(r"this node is draining, and waits for (.*) to end")
 NAMED_PROCESS = re.compile(r"cron job (\S+) \(user (\S+), pid \d+\)")
-NAMED_RUN = re.compile(r"\b([a-z-]+)-[a-z2-7]{10}\b")
-"""A claimed run is named by its job: the program and a hash."""
+NAMED_RUN = re.compile(r"(?<!cron )\bjob ([a-z]+-claims)\b")
+"""A claimed run is named by its job's short name."""
 CLAIMS, ASKS, UNGUARDED = "leader is-leader && ", "test -d / && leader is-leader && ", ""
 
 
@@ -106,7 +106,7 @@ def assert_drain_waits_for_cron_jobs(node: Machine, start_cron: str) -> None:
     began = [node.shared / f"{line.program}.began" for line in AWAITED_LINES]
     until(lambda: all(path.exists() for path in began), "all jobs start", TIMEOUT_S, poll_s=POLL_S)
     operators_drain = node.run("leader pause --drain --timeout 1s")
-    assert (operators_drain.code, "drain-self-" in operators_drain.stderr) == (1, True), operators_drain
+    assert (operators_drain.code, "job drain-self" in operators_drain.stderr) == (1, True), operators_drain
 
     runs, processes, shown = set(), set(), [operators_drain.stderr]
 

@@ -194,7 +194,10 @@ def test_drain_leads_until_the_job_of_a_claiming_line_has_ended(cluster, command
     leader = start_is_leader_job(cluster, CLAIMS)
     drain = leader.begin(command)
     cluster.wait_until("01:58:40")
-    assert (leader.leads(), "waiting for job sync-" in drain.output) == (True, True)
+    assert (leader.leads(), "waiting for job sync" in drain.output and "sync-" not in drain.output) == (
+        True,
+        True,
+    )
     cluster.wait_until("01:58:43")
     assert not leader.leads()
     assert cluster.wait_for_process(drain).result == 0

@@ -6,10 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base.snapshot import LeadershipStatus
-from leader.cli import job_run
+from leader.cli import job_argument, job_run
 from leader.errors import Refused, UsageError
 from leader.guards.crontab_shell import current_user
+from leader.guards.line_name import job_name_for_line
 from leader.jobs.crontab.execution.ssh_run import SshProcess
+from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 from tests.support.inventories import CrontabTree
 
@@ -46,6 +48,46 @@ def test_response_with_another_job_or_file_is_refused(run_report, job, file):
     """The agent's account is less privileged than the administrator."""
     with pytest.raises(Refused):
         run_report(job, file)
+
+
+@pytest.fixture
+def run_short_name(tmp_path, monkeypatch):
+    """Provide a function that runs a typed name, which the agent resolves to the line with some command."""
+    tree, started = CrontabTree(tmp_path), []
+    commands = "dump shop", "app sync", "app wipe", "report all"
+    tree.write("SHELL=/usr/bin/leader-once\n" + "".join(f"0 4 * * * {USER} {each}\n" for each in commands))
+    tree.write(f"0 4 * * * {USER} leader once report -- true\n", "/etc/cron.d/other")
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    monkeypatch.setattr(job_run, "run_line", lambda local, _option: started.append(local.guard.number) or 0)
+    monkeypatch.setattr(job_argument, "fetch_annotations", lambda *_: AnnotationReport())
+
+    def run(typed, command):
+        line = JobCrontabLineView("/etc/cron.d/jobs", 1, USER, "leader-once", "", "UTC", True, None, ("a",))
+        job = JobStatus(job_name_for_line(USER, "default", command.encode()), lines=(line,))
+        monkeypatch.setattr(job_run, "fetch_job_status", lambda *_: JobStatusReport("a", 0, (job,)))
+        job_run.run_job(AGENT, typed, None, "", force=True)
+        return started
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("typed", "command", "number"), [("dump", "dump shop", 2), ("app@jobs:3", "app sync", 3)]
+)
+def test_short_name_runs_the_line_that_the_crontabs_confirm(run_short_name, typed, command, number):
+    """The agent's line number is ignored."""
+    assert run_short_name(typed, command) == [number]
+
+
+@pytest.mark.parametrize(
+    ("typed", "command"),
+    [("dump", "app wipe"), ("app", "app wipe"), ("app@jobs:9", "app wipe"), ("report", "report all")],
+    ids=["other-program", "ambiguous", "other-line", "chosen-name"],
+)
+def test_agent_cannot_choose_the_line_of_a_short_name(run_short_name, typed, command):
+    """The local crontabs contradict its response."""
+    with pytest.raises(Refused):
+        run_short_name(typed, command)
 
 
 @pytest.fixture

@@ -49,6 +49,14 @@ def test_jobs_of_one_program_get_file_and_line():
     assert names.candidates("python") == ["python@app:3", "python@deploy:1"]
 
 
+def test_command_in_an_alert_has_no_line_number():
+    """A deploy may move the lines before anyone reads it. The alert's words keep the short name."""
+    names = name_jobs([line(DUMP, 1), line(SYNC, 2), line(MAIL, 3)])
+    alerts = names.for_alerts()
+    assert (names.argument(SYNC), alerts.shown(SYNC)) == ("python@app:2", "python@app:2")
+    assert (alerts.argument(SYNC), alerts.argument(DUMP)) == (SYNC, "pg_dump")
+
+
 def test_files_with_one_base_name_get_their_directory():
     """A system crontab and a user's can have the same base name."""
     names = name_jobs([line(SYNC), line(MAIL, 3, "/var/spool/cron/crontabs/app")])
