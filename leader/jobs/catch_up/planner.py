@@ -199,13 +199,13 @@ class LateRunPlanner:
                     if line.file in earlier and (other.started_ms or may_start_soon(stage, line)):
                         _add_earlier_run(earlier[line.file], other)
             yield
+        names = self._cluster.job_names()
         for run in runs:
             others = earlier[run.line.file]
             blocker = blocking_run(run.tick_ms, run.deadline_ms, others, clock.wall_ms())
             if blocker is not None:
                 state = "is running" if blocker.started_ms else "starts first"
-                name = self._cluster.job_names().shown(blocker.job)
-                plan.order_obstacles[run.key] = f"{name} was due before it, and {state}"
+                plan.order_obstacles[run.key] = f"{names.shown(blocker.job)} was due before it, and {state}"
             plan.doubts[run.key] = self._doubt(run)
             # A run in doubt counts too, because the reports that end the doubt may be under way.
             stage = _RunStage(run.key, run.tick_ms, is_ready=not plan.doubts[run.key])

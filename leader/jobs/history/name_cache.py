@@ -2,7 +2,9 @@
 
 from leader.jobs.history.removed_jobs import RemovedJobs
 from leader.jobs.history.store import JobHistoryStore
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_names import JobNames, name_jobs
+from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 
 
@@ -13,10 +15,12 @@ class JobNameCache:
         self._cluster = cluster
         self._history = history
         self._removed = removed
-        self._inputs: object = None
+        self._lines: dict[int, tuple[GuardedCrontabLine, ...]] = {}
+        """The lines of each distinct inventory, by their ID. Keeping them prevents the reuse of an ID."""
+        self._protected: set[JobKey] = set()
+        """The jobs with a protected line. Their histories affect no name, so a first run costs nothing."""
+        self._inputs: tuple[set[JobKey], int] | None = None
         self._names = JobNames()
-        self._line_groups: object = None
-        """Keeps the lines alive, so that no other object can get one of the IDs in `_inputs`."""
 
     def current(self) -> JobNames:
         """Return the names for the present crontabs and histories."""
@@ -26,13 +30,17 @@ class JobNameCache:
             if node.inventory
             for lines in (node.inventory.listed_lines, node.vanished_lines)
         }
-        keys = self._history.jobs()
-        inputs = groups.keys(), set(keys), self._removed.changes
-        if inputs != self._inputs:
+        if groups.keys() != self._lines.keys():
+            self._lines, self._inputs = groups, None
+            self._protected = {
+                line.job_key for lines in groups.values() for line in lines if line.is_protected
+            }
+        others = self._history.jobs() - self._protected
+        if self._inputs != (others, self._removed.changes):
             self._names = name_jobs(
                 (line for lines in groups.values() for line in lines),
-                (job for job, _ in keys),
-                (key[0] for key in keys if self._removed.had_generated_name(key)),
+                (job for job, _ in others),
+                (key[0] for key in others if self._removed.had_generated_name(key)),
             )
-            self._inputs, self._line_groups = inputs, groups
+            self._inputs = others, self._removed.changes
         return self._names
