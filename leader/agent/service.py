@@ -35,7 +35,7 @@ from leader.config.model import Config
 from leader.election.configuration import compatibility_key
 from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id
-from leader.errors import ConfigurationError, LeaderError, Refused, is_disk_unwritable
+from leader.errors import ConfigurationError, LeaderError, Refused, describe_error, is_disk_unwritable
 from leader.http_server.accounts import AccountDirectory, group_id_within
 from leader.http_server.binding import TcpListener, bind_socket, remove_socket
 from leader.http_server.permissions import ApiPermissions
@@ -256,9 +256,9 @@ class AgentProcessRunner:
                 restorer.restore()
                 agent.driver.rewrite_holders(directory_id(self._paths.directories.runtime))
             except (LeaderError, OSError) as error:
-                if str(error) != last_error:
-                    log.error("%s or its directory cannot be recreated: %s", self._paths.socket, error)
-                last_error = str(error)
+                if (cause := describe_error(error)) != last_error:
+                    log.error("%s or its directory cannot be recreated: %s", self._paths.socket, cause)
+                last_error = cause
                 continue
             finally:
                 if resources.listening is not before:

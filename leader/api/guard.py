@@ -9,7 +9,7 @@ import socket
 from collections.abc import Callable
 
 from leader.base.sanitize import printable
-from leader.errors import AgentUnreachable
+from leader.errors import AgentUnreachable, describe_error
 from leader.fastpath import build_request, connect, parse_response, quote, remaining_timeout_s
 
 MAX_GREETING_BYTES = 65_536
@@ -142,7 +142,7 @@ class HandoverGuardConnection:
         except BlockingIOError:
             return STOP_EVENT in self._received
         except OSError as error:
-            raise AgentUnreachable(str(error)) from error
+            raise AgentUnreachable(f"the connection to the agent failed ({describe_error(error)})") from error
         if not received:
             raise AgentUnreachable("the agent closed the connection: see its log")
         self._received += received

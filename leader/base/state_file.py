@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 from leader.base.files import read_limited, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
+from leader.errors import describe_error
 
 StateT = TypeVar("StateT")
 
@@ -69,7 +70,9 @@ class StateFile(Generic[StateT]):
         except FileNotFoundError:
             pass
         except (OSError, *_DECODE_ERRORS) as error:
-            log.warning("%s cannot be read and is ignored (%s)", self._path, error)
+            log.warning(
+                "%s cannot be read and is ignored (%s)", self._path, describe_error(error, self._path)
+            )
         return None
 
     def save_soon(self) -> None:

@@ -72,7 +72,7 @@ async def run(
                 process_group=0,
             )
         except RuntimeError as error:  # no thread could be started to wait for the child
-            raise BlockingIOError(errno.EAGAIN, str(error)) from error
+            raise BlockingIOError(errno.EAGAIN, "no thread can be started") from error
         code: int | None = None
         try:
             async with asyncio.timeout(timeout_s):

@@ -19,6 +19,6 @@ def start_with_signals_blocked(thread: threading.Thread) -> None:
     try:
         thread.start()
     except RuntimeError as error:
-        raise BlockingIOError(errno.EAGAIN, str(error)) from error
+        raise BlockingIOError(errno.EAGAIN, "no thread can be started") from error
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)

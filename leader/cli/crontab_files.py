@@ -10,7 +10,7 @@ from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
 from leader.doctor.cron_lock_rules import find_flock_lines
 from leader.doctor.crontab import check_crontab
-from leader.errors import UsageError
+from leader.errors import UsageError, describe_error
 from leader.guards.crontab_shell import current_user
 from leader.jobs.crontab.crontab_file import (
     CrontabFile,
@@ -72,7 +72,7 @@ def read_file(path: str, host: CronHostEnvironment) -> CrontabFile:
             f"{path} is too large for a crontab ({error.strerror}): specify another file"
         ) from None
     except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+        reason = error.strerror if isinstance(error, OSError) and error.strerror else describe_error(error)
         raise UsageError(f"the crontab {path} cannot be read ({reason}): specify a readable file") from None
 
 

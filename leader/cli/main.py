@@ -15,7 +15,7 @@ from leader import __version__
 from leader.base.paths import is_stderr_journal
 from leader.base.sanitize import printable
 from leader.cli import COMMANDS
-from leader.errors import ConfigurationError, LeaderError, Refused, UsageError
+from leader.errors import ConfigurationError, LeaderError, Refused, UsageError, describe_error
 from leader.guards.start import open_standard_streams
 
 QUICK = {
@@ -105,8 +105,8 @@ def describe_unexpected_error(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno == errno.ENOSPC:
         discard_output()
         return f"the output cannot be written: {error.strerror}"
-    kind = type(error).__name__
-    return f"a bug in leader ({kind}: {error}): please report it, with the output of LEADER_TRACEBACK=1"
+    cause = describe_error(error) if isinstance(error, OSError) else f"{type(error).__name__}: {error}"
+    return f"a bug in leader ({cause}): please report it, with the output of LEADER_TRACEBACK=1"
 
 
 def run(arguments: list[str]) -> int:

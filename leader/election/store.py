@@ -26,7 +26,7 @@ from leader.base.threads import start_with_signals_blocked
 from leader.election.rules import resume
 from leader.election.rules.calls import MAX_TERM, LeaseHolder
 from leader.election.slot_file import DoubleBufferedFile
-from leader.errors import ConfigurationError, TermPersistenceError, is_disk_unwritable
+from leader.errors import ConfigurationError, TermPersistenceError, describe_error, is_disk_unwritable
 
 TERMS_FILE = "terms.json"
 HOLDERS_FILE = "holders.json"
@@ -68,8 +68,8 @@ class TermStore:
         except (OSError, ValueError, AttributeError, TypeError, RecursionError) as error:
             # Starting from 0 instead could reuse a term if the servers have lost their data too (R9).
             message = (
-                f"{self._path} cannot be read ({error}): it keeps the highest terms, so restore it from a "
-                "backup, or, if every Redis server still has its data, remove it"
+                f"{self._path} cannot be read ({describe_error(error, self._path)}): it keeps the highest "
+                "terms, so restore it from a backup, or, if every Redis server still has its data, remove it"
             )
             raise ConfigurationError(message) from error
 

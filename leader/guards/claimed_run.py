@@ -16,7 +16,7 @@ from leader.api.run_reporting import (
 )
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
-from leader.errors import AgentUnreachable, suppress
+from leader.errors import AgentUnreachable, describe_error, suppress
 from leader.guards.foreground import (
     CTRL_C_EXIT_CODE,
     FORWARDED,
@@ -130,7 +130,7 @@ class ClaimedJobRun:
             if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
                 self._wait_for_survivors(attempt.runner)
         except OSError as error:
-            self._log_message(f"operating system error: {error}")
+            self._log_message(f"operating system error: {describe_error(error)}")
             # Without a report, the agent would record the run as interrupted, and it could be rerun.
             self._report_stop(StopCause.SYSTEM_ERROR)
             raise

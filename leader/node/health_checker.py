@@ -18,6 +18,7 @@ from leader.config.model import HealthCheckConfig
 from leader.config.redaction import redact_command, redact_urls
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.events import LeadershipEndCause
+from leader.errors import describe_error
 from leader.node.vitals import ContainerLoadAverage, check_limits, check_requirements, read_vitals
 
 DISPLAY_INTERVAL_MS = MINUTE_MS
@@ -154,7 +155,7 @@ class HealthChecker:
         try:
             return reading.result()
         except Exception as error:  # noqa: BLE001 - psutil raises many kinds for an unusual /proc
-            return [f"the vitals cannot be read: {error}"]
+            return [f"the vitals cannot be read: {describe_error(error)}"]
 
     def _check_vitals(self) -> list[str]:
         sample = read_vitals(self._limits.min_free_disk_percent, self._load)

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.base.durations import SECOND_NS
-from leader.errors import LeaderError, Refused
+from leader.errors import LeaderError, Refused, describe_error
 from leader.guards.claimed_run import UNDECIDED
 from leader.guards.crontab_shell import current_user
 from leader.jobs.catch_up.selection import line_to_start
@@ -101,7 +101,7 @@ class Launcher:
                 else:
                     self.print_progress("another launcher is starting the missed runs")
         except OSError as error:
-            self._refuse(f"no run is started late: {error}")
+            self._refuse(f"no run is started late: {describe_error(error)}")
         ended = [run.code or 0 for run in self._started if run.has_ended(wait=self._waits_for_jobs)]
         return max([UNDECIDED if self._has_refused else 0, *ended])
 
@@ -152,7 +152,7 @@ class Launcher:
                     self._start(run, local)
                     return True
             except (Refused, OSError) as error:
-                self._refuse(f"{run.job} is not started late: {error}")
+                self._refuse(f"{run.job} is not started late: {describe_error(error)}")
         return False
 
     def _read_zone(self) -> TimeZone:
@@ -206,7 +206,7 @@ class Launcher:
                 return run_late_line(local, run.tick_ms, inherits_from_cron=self._is_started_by_cron)
             reason = f"{line.location} is not wholly under one guard, on a fixed schedule"
         except (LeaderError, OSError) as error:
-            reason = str(error)
+            reason = describe_error(error)
         self.print_error(f"the late run of {run.job} failed: {reason}")
         return UNDECIDED
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from leader.base.files import MAX_STATE_FILE_BYTES, read_limited, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
+from leader.errors import describe_error
 from leader.jobs.catch_up.evidence import StartRecord
 from leader.jobs.catch_up.start_reports import decode_record, encode_record
 from leader.model.runs import JobKey
@@ -42,7 +43,9 @@ class StartRecordFile:
         except FileNotFoundError:
             pass
         except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
-            log.warning("%s cannot be read and is ignored (%s)", self._path, error)
+            log.warning(
+                "%s cannot be read and is ignored (%s)", self._path, describe_error(error, self._path)
+            )
         return StartRecord()
 
     def requires_saving(self, key: JobKey) -> bool:

@@ -123,7 +123,7 @@ async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subpr
             process_group=0,
         )
     except RuntimeError as error:  # no thread could be started to wait for the child
-        raise OSError(str(error)) from error
+        raise OSError("no thread can be started") from error
 
 
 async def _exchange(connection: socket.socket, request: CrontabScanSettings) -> CrontabScanResult:

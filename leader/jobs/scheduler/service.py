@@ -14,7 +14,13 @@ from leader.base.durations import MILLISECOND_NS, MINUTE_MS, SECOND_MS, SECOND_N
 from leader.base.open_file_limit import ORIGINAL_LIMIT, raise_limit
 from leader.base.paths import CATCH_UP_SUFFIX
 from leader.base.replica import AGENT_STOP_SIGNAL, RELOAD_SIGNALS, SCHEDULER_SIGNALS
-from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused, shell_exit_code
+from leader.errors import (
+    AgentAlreadyRunningError,
+    ConfigurationError,
+    Refused,
+    describe_error,
+    shell_exit_code,
+)
 from leader.guards.signal_pipe import SignalPipe
 from leader.jobs.crontab.container.container_log import ContainerLog
 from leader.jobs.crontab.container.log_formats import LOG_STYLE_VARIABLE, run_fields
@@ -119,7 +125,7 @@ class Scheduler:
             call.send_input(stdin)
         except (OSError, ValueError, Refused) as error:
             self._log.add_message(
-                f"{command[0]} cannot be started: {error}", "error", run_fields(job, due_ms)
+                f"{command[0]} cannot be started: {describe_error(error)}", "error", run_fields(job, due_ms)
             )
             return
         with suppress(OSError, AttributeError):  # a Python that was built with old headers lacks prlimit
@@ -132,7 +138,7 @@ class Scheduler:
                 publish_scheduler_crontab(self._crontab)
             except OSError as error:
                 self._log.add_message(
-                    f"the crontab's copy was removed, and cannot be written: {error}", "error"
+                    f"the crontab's copy was removed, and cannot be written: {describe_error(error)}", "error"
                 )
 
     # Stopping.

@@ -28,7 +28,7 @@ from leader.admin.setup.installation.system_files import (
 from leader.base.files import sync_directory
 from leader.base.immutable import immutable
 from leader.base.paths import SYSTEM_STATE_DIR, has_systemd
-from leader.errors import Refused
+from leader.errors import Refused, describe_error
 from leader.jobs.crontab.host import is_user
 
 USER = "leader"
@@ -116,7 +116,7 @@ def install_service(plan: InstallationPlan) -> None:
             _write(file)
     except OSError as error:
         raise Refused(
-            f"the installation is incomplete ({error}): correct that, and repeat this command"
+            f"the installation is incomplete ({describe_error(error)}): correct that, and repeat this command"
         ) from None
     finally:
         os.umask(umask)

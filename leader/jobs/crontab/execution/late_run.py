@@ -23,7 +23,7 @@ from typing import IO
 
 import psutil
 
-from leader.errors import Refused, shell_exit_code
+from leader.errors import Refused, describe_error, shell_exit_code
 from leader.guards.signal_pipe import MAX_POLL_MS, TERMINATING_SIGNALS, SignalPipe
 from leader.jobs.crontab.container.container_log import LateRunLog
 from leader.jobs.crontab.container.log_formats import LOG_FORMATS, LOG_STYLE_VARIABLE
@@ -66,7 +66,7 @@ def run_late_line(local: LocalJobCrontabLine, tick_ms: int, *, inherits_from_cro
     try:
         return _run_and_mail(local, option, context, mail)
     except OSError as error:
-        raise Refused(f"its output cannot be stored for the mail: {error}") from None
+        raise Refused(f"its output cannot be stored for the mail: {describe_error(error)}") from None
 
 
 def _run_and_log(local: LocalJobCrontabLine, option: str, tick_ms: int, scheduler: SchedulerCrontab) -> int:

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import IO
 
 from leader.base.immutable import immutable
-from leader.errors import Refused
+from leader.errors import Refused, describe_error
 from leader.jobs.crontab.dialects import CRONIE, QUOTED_PRINTABLE
 from leader.jobs.crontab.execution.job_context import JobContext
 from leader.jobs.crontab.job_lines import LocalJobCrontabLine, cron_root
@@ -46,7 +46,7 @@ class CronMail:
         try:
             mailer = context.start(self.command, subprocess.DEVNULL)
         except (OSError, ValueError) as error:
-            raise Refused(f"its output cannot be mailed: {error}") from None
+            raise Refused(f"its output cannot be mailed: {describe_error(error)}") from None
         with (
             contextlib.suppress(BrokenPipeError),
             mailer,

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.api.waiting import LOCK_HOLDERS_VARIABLE
-from leader.errors import Refused, shell_exit_code
+from leader.errors import Refused, describe_error, shell_exit_code
 from leader.guards.output_relay import JobOutputRelay
 from leader.guards.signal_pipe import TERMINATING_SIGNALS
 from leader.jobs.crontab.container.scheduler_context import SchedulerJobContext, scheduler_job_context
@@ -49,7 +49,9 @@ def run_line(
             with _forward_signals(process.pid):
                 process.communicate(encode(stdin))
     except (OSError, ValueError) as error:
-        raise Refused(f"the shell of {local.guard.location} cannot be started: {error}") from None
+        raise Refused(
+            f"the shell of {local.guard.location} cannot be started: {describe_error(error)}"
+        ) from None
     relay.wait_drained()
     if relay.write_errno:
         raise Refused(f"the line ran, but its output cannot be written: {os.strerror(relay.write_errno)}")
