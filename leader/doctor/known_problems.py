@@ -53,6 +53,10 @@ def _same_node(finding: DoctorFinding, problem: Problem) -> bool:
     return finding.subject in (problem.node, *problem.nodes)
 
 
+def _explains_absence(finding: DoctorFinding, problem: Problem) -> bool:
+    return problem.kind == ProblemKind.NO_MAJORITY or _same_node(finding, problem)
+
+
 def _same_election(finding: DoctorFinding, problem: Problem) -> bool:
     return finding.subject == problem.election
 
@@ -75,7 +79,8 @@ RESTATEMENTS = {
     **{f"instance-{kind}": Restatement(_SERVER, _same_server) for kind in _NO_CONNECTION},
     "configuration-note": Restatement((ProblemKind.PORT_CLOSED,), _same_remedy),
     "instance-rights": Restatement(_SERVER, _same_server, is_more_exact=True),
-    "node-gone": Restatement(_LOST_NODES, _same_node),
+    "node-minority": Restatement((ProblemKind.NO_MAJORITY,), _always),
+    "node-gone": Restatement((*_LOST_NODES, ProblemKind.NO_MAJORITY), _explains_absence),
     "node-aside": Restatement(_LOST_NODES, _same_node),
     "node-twin": Restatement((ProblemKind.NODE_TWIN,), _same_node),
     "node-step": Restatement((ProblemKind.QUORUM_CHANGE,), _always),

@@ -20,6 +20,7 @@ from leader.base.files import read_stripped
 from leader.base.immutable import immutable
 from leader.base.snapshot import HostResourceUsage
 from leader.config.model import HealthCheckConfig
+from leader.errors import describe_error
 
 CGROUP = Path("/sys/fs/cgroup")
 PROC = Path("/proc")
@@ -128,7 +129,7 @@ def read_vitals(paths: Iterable[str], load: ContainerLoadAverage | None = None) 
         try:
             free[path] = round(100 - psutil.disk_usage(path).percent, 1)
         except OSError as error:
-            failures[path] = error.strerror or str(error)
+            failures[path] = describe_error(error, path)
     load_per_cpu = partial(_load_per_cpu, load or ContainerLoadAverage())
     return ResourceUsageSample(_read_optional(load_per_cpu), _read_optional(_memory_percent), free, failures)
 

@@ -29,6 +29,7 @@ PATHS = [
     "/v1/events",
     "/v1/jobs", "/v1/jobs/report", "/v1/jobs/report/claim", "/v1/jobs/report/run", "/v1/jobs/report/end",
     "/v1/pause", "/v1/resume", "/v1/nodes/b/forget", "/metrics", "/livez", "/readyz", "/", "", "*", "//",
+    "/health",
     "/..", "/v1/mute", "/v1/unmute", "/v1/annotations", "/v1/runs/report/output", "/v1/jobs/report/output",
     "/v1/runs/report/delete-output", "/v1/jobs/report/turn",
     "/v1/runs?limit=b", "/v1/runs/report?cursor=1,report:default,b&election=default&id=b",

@@ -14,7 +14,7 @@ PROBES = {
     "is-leader": "/leader",
     "health --live": "/livez",
     "health --ready": "/readyz",
-    "health": "/metrics",
+    "health": "/health",
 }
 ROWS = re.findall(r"(?m)^\| ([^|]+) \|((?: \d \|){4})$", (GUIDE / "probes.md").read_text())
 EXIT_CODES = {situation: [int(code) for code in re.findall(r"\d", codes)] for situation, codes in ROWS}
@@ -39,7 +39,7 @@ def assert_documented_answers(node, situation):
         assert re.fullmatch(
             f"not {state}: .+\n" if result.code else f"{state}\n", result.output + result.stderr
         )
-    for route, code in zip(PROBES.values(), expected, strict=True):
+    for route, code in zip((*PROBES.values(), "/metrics"), (*expected, expected[-1]), strict=True):
         curl = CURL.replace("/run/leader/leader.sock", str(node.socket)).replace("/readyz", route)
         passes = code != UNKNOWN if route == "/metrics" else code == 0
         assert (run(["sh", "-c", curl], node.base_environment()).code == 0) == passes, route

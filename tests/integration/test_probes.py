@@ -20,7 +20,7 @@ TEMPORARY_FAILURE = 75
 LEASE = "3s"
 FLOOD_S = 6.0
 """Long enough for several renewals."""
-SCRAPES = ("/v1/status", "/metrics", "/v1/jobs", "/v1/events")
+SCRAPES = ("/v1/status", "/metrics", "/health", "/v1/jobs", "/v1/events")
 
 
 def listening(settings: Settings, address: str) -> Settings:
@@ -66,6 +66,7 @@ def test_tcp_listener_serves_reads(probed: Cluster, ports: dict[str, int]) -> No
         "/leader",
         "/livez",
         "/readyz",
+        "/health",
         "/metrics",
         "/v1/status",
         "/v1/jobs",

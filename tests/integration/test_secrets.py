@@ -57,6 +57,7 @@ ROUTES = (
     "/v1/jobs",
     "/v1/elections/default",
     "/readyz",
+    "/health",
     "/leader",
     "/",
 )

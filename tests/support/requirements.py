@@ -23,6 +23,8 @@ SYSTEM_PROGRAMS = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin:{POSTGRES}"
 
 DEBIAN_PACKAGES = {
     "/usr/bin/aws": "awscli",
+    "/usr/lib/nagios/plugins/check_http": "monitoring-plugins-basic",
+    "/usr/lib/nagios/plugins/check_nrpe": "nagios-nrpe-plugin",
     "ansible-playbook": "ansible-core",
     "arping": "iputils-arping",
     "busybox": "busybox-static",
@@ -38,6 +40,7 @@ DEBIAN_PACKAGES = {
     "ldd": "libc-bin",
     "man": "man-db",
     "mkfs.ext4": "e2fsprogs",
+    "nrpe": "nagios-nrpe-server",
     "nsenter": "util-linux",
     "postgres": "postgresql",
     "prlimit": "util-linux",

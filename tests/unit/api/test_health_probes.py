@@ -82,10 +82,12 @@ def test_released_module_still_probes_silently(directory):
     ("language", "section", "file"),
     [
         ("haproxy", "From another machine", "examples/haproxy/haproxy.cfg"),
+        ("ini", "With NRPE", "examples/monitoring/nrpe.cfg"),
+        ("hcl", "With Consul", "examples/monitoring/consul.hcl"),
         ("dockerfile", "In a container", "packaging/container/Dockerfile"),
     ],
 )
 def test_manuals_example_is_part_of_a_tested_file(language, section, file):
-    """Other tests run these files with HAProxy and Podman."""
+    """Other tests use these files."""
     (block,) = blocks(language, section)
     assert block in (PROJECT / file).read_text()

@@ -24,6 +24,7 @@ from leader.display.health import evaluate_health
 from leader.display.status_screen import piped_status, terminal_status
 from leader.display.top.header import DashboardHeaderData, render_header
 from leader.display.top.layout import Layout
+from leader.display.verdict import verdict_messages
 from leader.display.web.model import WebPageData, WebPageQuery
 from leader.display.web.page import write_page
 from leader.http_server.http import HttpRequest
@@ -39,7 +40,8 @@ from leader.model.run_details import RunStage, RunTicket
 from leader.model.runs import RunRecord, RunState
 from leader.model.services import ServiceReport, ServiceState, service_statuses
 from leader.problems.kinds import ProblemKind, properties_of
-from leader.problems.model import ProblemReport
+from leader.problems.model import Problem, ProblemReport
+from leader.problems.problem_rules import find_problems
 from leader.problems.verdict import PENDING_MESSAGE, Verdict
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems
 from tests.unit.api.fake_components import one_step
@@ -329,6 +331,12 @@ def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
     elif kind == ProblemKind.SLOW:  # screens give the run's present age
         message = message.partition(" after ")[0]
     assert [name for name, text in texts.items() if message not in text] == []
+    remedy = next(each.remedy for each in verdict_messages(verdict) if each.problem.kind == kind)
+    assert remedy == problem.remedy
+    assert "leader status" not in remedy
+    assert remedy in texts["status"]
+    assert remedy in texts["page"]
+    assert remedy in texts["doctor"] or remedy in ("leader doctor", "run on a: leader doctor")
     assert set(severities(verdict).values()) == {problem.severity.upper()}
     assert "Nothing is wrong" not in texts["doctor"]
     assert kind in kinds_in_metrics(verdict)
@@ -356,6 +364,17 @@ def test_problem_is_named_by_every_view_and_leaves_no_trace(kind: ProblemKind) -
     cluster.repair()
     run_until_recovered(cluster)
     assert_calm(cluster)
+
+
+@pytest.mark.parametrize("kind", ProblemKind)
+def test_remedy_reaches_the_commands_unchanged(kind: ProblemKind) -> None:
+    """The page reads the agent's own problems, and the other screens their JSON."""
+    cluster = Cluster([SYNC])
+    FAULTS[kind](cluster)
+    for problem in find_problems(cluster.state("a")):
+        received = Problem.from_verdict_json(json.loads(json.dumps(problem.to_verdict_json())))
+        assert (received.message, received.remedy) == (problem.message, problem.remedy)
+        assert received.without_remedy().message == problem.without_remedy().message
 
 
 def test_no_screen_names_a_problem_while_the_verdict_is_pending() -> None:

@@ -80,6 +80,7 @@ async def test_feature_context_sees_exceptions_of_only_its_own_handlers() -> Non
         ("GET", "/v1/elections/default/leader", True),
         ("GET", "/livez", True),
         ("GET", "/readyz", True),
+        ("GET", "/health", False),
         ("GET", "/v1/events", True),
         ("HEAD", "/v1/events", False),
         ("GET", "/v1/jobs/leader", False),
