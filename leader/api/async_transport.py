@@ -14,7 +14,7 @@ from leader.api.guard import (
     parse_greeting,
 )
 from leader.api.transport import encode_request, open_socket, parse_complete_response, unreachable_error
-from leader.errors import AgentResponseLostError, AgentUnreachable
+from leader.errors import AgentResponseLostError, AgentUnreachable, describe_error
 from leader.fastpath import MAX_BACKOFF_S, MIN_BACKOFF_S, remaining_timeout_s
 
 MAX_RESPONSE_BYTES = 65_536
@@ -105,7 +105,9 @@ class AsyncHandoverGuard:
             try:
                 chunk = await asyncio.get_running_loop().sock_recv(self._socket, MAX_GREETING_BYTES)
             except OSError as error:
-                raise AgentUnreachable(str(error)) from error
+                raise AgentUnreachable(
+                    f"the connection to the agent failed ({describe_error(error)})"
+                ) from error
             if not chunk:
                 raise AgentUnreachable("the agent closed the connection: see its log")
             self._received += chunk

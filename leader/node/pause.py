@@ -8,7 +8,7 @@ from leader.base import clock
 from leader.base.files import MAX_STATE_FILE_BYTES, read_limited, remove_durably, replace
 from leader.base.immutable import immutable
 from leader.base.snapshot import NodePauseView
-from leader.errors import ConfigurationError
+from leader.errors import ConfigurationError, describe_error
 
 FILE = "pause.json"
 
@@ -75,8 +75,8 @@ class PauseStore:
             return None
         except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
             raise ConfigurationError(
-                f"{self._path} cannot be read ({error}): it keeps this node from leading; remove it, and "
-                "pause the node again with `leader pause` if it is not to lead"
+                f"{self._path} cannot be read ({describe_error(error, self._path)}): it keeps this node from "
+                "leading; remove it, and pause the node again with `leader pause` if it is not to lead"
             ) from error
 
     def save(self, pause: NodePause) -> None:

@@ -117,7 +117,7 @@ async def fetch_safeguards_lost_by_pause(agent: DashboardAgentClient) -> list[Sa
 
 def _describe_error(error: Exception) -> str:
     if isinstance(error, ValueError):
-        return f"the agent runs a different version ({error}): restart it"
+        return "the agent runs a different version: restart it"
     return str(error)
 
 
