@@ -209,7 +209,7 @@ def status(
     socket: SocketOption = "",
     timeout: TimeoutOption = VERDICT_TIMEOUT,
 ) -> None:
-    """Show the verdict, leaders, jobs, nodes and Redis servers; a pipe or one election gets details."""
+    """Show the verdict, leaders, nodes, Redis servers and jobs; a pipe or one election gets details."""
     raise NotImplementedError
 
 

@@ -39,12 +39,12 @@ def terminal_status(
     """
     view, (width, height) = verdict.view, size
     if verdict.is_pending:
-        return [*verdict_lines(verdict), *_footer(verdict, None)]
+        return [*verdict_lines(verdict), *_footer(verdict, None, width)]
     names = ShortNames.of(view)
     heading: list[OutputPart] = [*verdict_lines(verdict), *_drain_lines(verdict), BLANK]
     heading += cluster_summary(verdict, leaderships, width)
     heading += map(names.in_cell, service_lines(services, with_election=len(view.elections) > 1))
-    footer = list(map(names.in_cell, _footer(verdict, safeguards)))
+    footer = list(map(names.in_cell, _footer(verdict, safeguards, width)))
     if not jobs:
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
@@ -66,13 +66,14 @@ def _count_lines(parts: Sequence[OutputPart], width: int) -> int:
     )
 
 
-def _footer(verdict: Verdict, safeguards: SafeguardReport | None) -> list[StyledText]:
-    """Return the safeguards that are off, and one dimmed line for what nobody has to act on."""
+def _footer(verdict: Verdict, safeguards: SafeguardReport | None, width: int) -> list[StyledText]:
+    """Return the safeguards that are off, followed by what nobody has to act on."""
     view = verdict.view
     summary, *off_lines = brief_safeguard_lines(safeguards) if safeguards else [BLANK]
     lease = f"lease {format_duration(view.lease_ms)}" + (f" ({view.changes})" if view.changes else "")
-    facts = summary.text, lease, f"leader {short_version(view.version, view.version)}"
-    return [*off_lines, cell("; ".join(filter(None, facts)), NOTE_STYLE)]
+    facts = list(filter(None, (summary.text, f"{lease}; leader {short_version(view.version, view.version)}")))
+    lines = [joined] if len(joined := "; ".join(facts)) <= width else facts
+    return [*off_lines, *(cell(line, NOTE_STYLE) for line in lines)]
 
 
 def piped_status(

@@ -52,15 +52,16 @@ def _node_panel(
         )
         for node in shown
     ]
-    # The state matters more than its reason, which pane 2 has in full.
+    # The state matters most. A reason is worth cutting only if a few words remain; pane 2 has it in full.
     lines = grid(rows)
-    room = inner_width - max((len(row[0].text + GAP + row[1].text + GAP) for row in rows), default=0)
-    if room < MIN_REASON_WIDTH:
-        lines = grid([row[:2] if node.reason else row for node, row in zip(shown, rows, strict=True)])
+    for index, (node, line) in enumerate(zip(shown, lines, strict=True)):
+        room = inner_width - line_width(line) + line_width(rows[index][2:])
+        if line_width(line) > inner_width and not (node.reason and room >= MIN_REASON_WIDTH):
+            rows[index] = rows[index][:2]
     note = StyledText(format_count(len(running_nodes(nodes)), "node"), "dim")
     colour = "yellow" if any(node.has_fault for node in nodes) else ""
     frame = Frame("2", "Nodes", note, count_hidden_nodes(view, nodes, shown), colour)
-    return frame.around(lines, width, layout.cluster_rows)
+    return frame.around(grid(rows), width, layout.cluster_rows)
 
 
 def _node_cells(node: NodePresenter, *, has_details: bool) -> ScreenLine:

@@ -1,5 +1,7 @@
 """The panels Election, Nodes and Redis servers with long host names, and with each state of a node."""
 
+from dataclasses import replace
+
 import pytest
 
 from leader.base.snapshot import LeadershipHistoryView
@@ -43,6 +45,19 @@ def test_top_status_and_the_page_agree_on_a_nodes_state(state: str) -> None:
     tiles = cluster_tiles(view, LeadershipHistoryView((), ()))
     assert f">web-3: {state}<" in tiles
     assert ">2 of 3<" in tiles
+
+
+def test_remark_that_does_not_fit_is_left_out_rather_than_cut() -> None:
+    """A longer state leaves no room for "this node" or for a reason."""
+    unfit = replace(AWS.nodes[2], fit=False, reason="its load is far too high")
+    lines = panel_lines(
+        replace(AWS, elections=(replace(AWS.elections[0], leader=unfit.name),), nodes=(*AWS.nodes[:2], unfit))
+    )
+    assert [line.partition("││")[0] for line in lines[5:8]] == [
+        "│ ip-10-0-3-23 leads, unfit ",
+        "│ ip-10-0-1-23 ready ",
+        "│ ip-10-0-2-23 ready ",
+    ]
 
 
 def test_stopped_node_takes_a_free_row_or_is_counted() -> None:
