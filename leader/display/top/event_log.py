@@ -27,8 +27,11 @@ from leader.display.top.memo import LastResult
 from leader.display.top.outages import OutageTracker
 
 MAX_EVENTS = 500
-REDUNDANT_EVENTS = ("gained", "lost", "leader-changed", "job-ended", "job-missed")
-"""The histories of the leaders and the jobs cover these, also for other nodes and earlier times."""
+REDUNDANT_EVENTS = (
+    *("gained", "lost", "leader-changed", "claim-failed", "instance-lost", "instance-back"),
+    *("tick-claimed", "job-ended", "job-missed", "job-skipped"),
+)
+"""The other sources cover these, also for other nodes and earlier times. Single runs would bury the rest."""
 
 
 class EventLog:

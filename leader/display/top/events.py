@@ -40,11 +40,10 @@ CHANGE_WORDS = {
     ChangeKind.NODE_LEFT: ("left the cluster", ""),
     ChangeKind.NODE_JOINED: ("joined the cluster", ""),
     ChangeKind.NODE_BACK: ("came back", "green"),
-    ChangeKind.SERVER_SILENT: ("stopped responding", "yellow"),
-    ChangeKind.SERVER_WITHOUT_VOTE: ("stopped voting", "yellow"),
+    ChangeKind.SERVER_LOST: ("became unavailable", "yellow"),
     ChangeKind.SERVER_BACK: ("came back", "green"),
 }
-SERVER_KINDS = ChangeKind.SERVER_SILENT, ChangeKind.SERVER_WITHOUT_VOTE, ChangeKind.SERVER_BACK
+SERVER_KINDS = ChangeKind.SERVER_LOST, ChangeKind.SERVER_BACK
 MAX_GROUP_MS = 5 * SECOND_MS
 """Nodes that fail together had their last heartbeats up to a third of a lease apart."""
 HIDDEN_FIELDS = ("event", "node", "at", "election", "job", "reason", "term", "nonce", "uid", "pid")
@@ -117,7 +116,9 @@ def _leader_changes(entries: Sequence[LeadershipPeriodView], names: ShortNames) 
         began_ms, node = parse_utc(entry.began), names.node(entry.node, MAX_NAME_WIDTH)
         if previous is None:
             yield _LeaderChange(began_ms, False, f"{node} began to lead")
-        elif previous.gap_ms is not None and previous.gap_ms < MAX_HANDOVER_MS:
+        elif (
+            previous.node != entry.node and previous.gap_ms is not None and previous.gap_ms < MAX_HANDOVER_MS
+        ):
             details = f" from {names.node(previous.node, MAX_NAME_WIDTH)}: {_describe_cause(previous, names)}"
             is_fault = previous.cause not in PLANNED_CAUSES
             yield _LeaderChange(began_ms, False, f"{node} took over", details, is_fault)
@@ -125,7 +126,8 @@ def _leader_changes(entries: Sequence[LeadershipPeriodView], names: ShortNames) 
             gap = (
                 f", after up to {whole_duration(previous.gap_ms)} without a leader" if previous.gap_ms else ""
             )
-            yield _LeaderChange(began_ms, False, f"{node} took over", gap)
+            verb = "resumed leading" if previous.node == entry.node else "took over"
+            yield _LeaderChange(began_ms, False, f"{node} {verb}", gap)
             # A node that was cut off notes an end when it learns of it, but dates the next start by its term.
             # No two leases overlap, so the end cannot really have been later than that start.
             if previous.ended:
@@ -199,10 +201,10 @@ def agent_events(
     """Describe events from the agent's stream, such as a pause. They have fields, but no sentence."""
     for event in events:
         kind, job = str(event.get("event", "")), str(event.get("job", ""))
-        subject = f"job {job_names.get(job, job)}" if job else "this node"
         fields = (f"{key}={value}" for key, value in event.items() if key not in HIDDEN_FIELDS and value)
-        details = names.in_text(with_local_times(" ".join([str(event.get("reason", "")), *fields]).strip()))
-        text = subject + _election_note(str(event.get("election", ""))) + (details and f": {details}")
+        reason = names.in_text(with_local_times(" ".join([str(event.get("reason", "")), *fields]).strip()))
+        text = ": ".join(filter(None, (kind.replace("-", " "), job_names.get(job, job), reason)))
+        text += _election_note(str(event.get("election", "")))
         yield _event(parse_utc(str(event["at"])), kind, cell(text))
 
 

@@ -103,16 +103,16 @@ def render_header(data: DashboardHeaderData, layout: Layout, *, has_panels: bool
         line
         for each in messages[:1]
         for text in (() if has_panels else each.details)  # Redis servers has them
-        for line in _paragraph("", cell(text), width, max_rows)
+        for line in _paragraph("", ShortNames.of(data.agent).in_cell(cell(text)), width, max_rows)
     ]
     details = HeaderPart(HeaderPriority.DETAIL, causes)
     second_remedy = [
-        HeaderPart(HeaderPriority.OTHER_PROBLEM, _remedy(it, width, max_rows)) for it in first_two[1:]
+        HeaderPart(HeaderPriority.OTHER_PROBLEM, _remedy(data, it, width, max_rows)) for it in first_two[1:]
     ]
     problems = [
         HeaderPart(
             HeaderPriority.OTHER_PROBLEM,
-            [*_problem(data, it, width, max_rows), *_remedy(it, width, max_rows)],
+            [*_problem(data, it, width, max_rows), *_remedy(data, it, width, max_rows)],
         )
         for it in further[:max_rows]
     ]
@@ -138,7 +138,7 @@ def _first_problems(
     first, *others = messages
     rows_of_first = rows - len(others)
     start = _problem(data, first, width, USUAL_PROBLEM_LINES)
-    remedy = _remedy(first, width, max(1, rows_of_first - len(start)), is_worst=True)
+    remedy = _remedy(data, first, width, max(1, rows_of_first - len(start)), is_worst=True)
     worst = _problem(data, first, width, max(1, rows_of_first - len(remedy)), is_worst=True)
     second = _problem(data, others[0], width, max(1, rows - len(worst) - len(remedy))) if others else []
     return worst, remedy, second
@@ -172,7 +172,7 @@ def _leaders(data: DashboardHeaderData, width: int, max_lines: int) -> Iterator[
 
 
 def _notes(verdict: Verdict, width: int, max_lines: int) -> HeaderPart:
-    notes = "; ".join(filter(None, (verdict.drain, verdict.reminders)))
+    notes = ShortNames.of(verdict.view).in_text("; ".join(filter(None, (verdict.drain, verdict.reminders))))
     return HeaderPart(
         HeaderPriority.NOTE, _paragraph("note", cell(notes, NOTE_STYLE), width, max_lines) if notes else ()
     )
@@ -195,7 +195,7 @@ def _cluster_parts(data: DashboardHeaderData, width: int, *, has_panels: bool) -
     if data.services is None:
         yield part("services", (StyledText("not reported by this agent"),))
     elif data.services:
-        yield part("services", _services(data.services))
+        yield part("services", _services(data.services, ShortNames.of(data.agent)))
     if data.safeguards and not data.verdict.is_pending:
         is_any_off = bool(data.safeguards.with_state(SafeguardState.OFF))
         yield part("safeguards", _safeguards(data.safeguards), "  press g", has_fault=is_any_off)
@@ -229,9 +229,9 @@ def _servers(agent: ClusterStatusView) -> ScreenLine:
     return _list([cell(f"no vote: {list_names(down)}", "red"), summary] if down else [summary])
 
 
-def _services(services: Sequence[ServiceStatus]) -> ScreenLine:
+def _services(services: Sequence[ServiceStatus], names: ShortNames) -> ScreenLine:
     """List the services, those with a fault first."""
-    return _list(sorted(map(brief_service, services), key=lambda text: not text.style))
+    return _list(sorted(map(names.in_cell, map(brief_service, services)), key=lambda text: not text.style))
 
 
 def _safeguards(report: SafeguardReport) -> ScreenLine:
@@ -284,14 +284,15 @@ def _problem(
     style = message.style if is_worst else colour
     if problem and (job := data.jobs.get(f"{problem.job}/{problem.election}")):
         style = style.replace(colour, job.problem_colour)
-    text = StyledText(ShortNames.of(data.agent).in_text(message.terminal_text(data.agent)), style)
+    text = StyledText(message.terminal_text(data.agent), style)
     return _paragraph(message.severity.name.lower(), text, width, max_lines)
 
 
 def _remedy(
-    message: VerdictMessage, width: int, max_lines: int, *, is_worst: bool = False
+    data: DashboardHeaderData, message: VerdictMessage, width: int, max_lines: int, *, is_worst: bool = False
 ) -> list[ScreenLine]:
-    return _paragraph("do", cell(message.remedy, "bold" if is_worst else ""), width, max_lines)
+    remedy = ShortNames.of(data.agent).in_text(message.remedy)
+    return _paragraph("do", StyledText(remedy, "bold" if is_worst else ""), width, max_lines)
 
 
 def _paragraph(title: str, text: StyledText, width: int, max_lines: int) -> list[ScreenLine]:

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
@@ -24,7 +23,6 @@ from leader.display.logged_runs import (
     run_row,
     runs_of_job,
 )
-from leader.display.short_names import ShortNames
 from leader.display.table import OutputPart, StyledText
 from leader.display.terminal import TerminalReportRenderer
 from leader.display.top import key_hints
@@ -122,12 +120,12 @@ class JobDialog(LiveDialog):
         # The titles and a blank line take two rows. A higher table would push the failure to the bottom.
         self._table.styles.max_height = len(self._runs) + 2
         if job and self._runs:
-            rows = LazyRows(self._runs, partial(_run_row, job, self._names()))
+            rows = LazyRows(
+                self._runs,
+                lambda run: DashboardPaneRow(run_row(run, job.now_ms, job.waiting_for, job.node_names)),
+            )
             run = job.displayed_run
             self._table.show(LOGGED_RUN_COLUMNS, rows, initial_key=_run_key(run) if run else "")
-
-    def _names(self) -> ShortNames:
-        return ShortNames.of(view) if (view := self._view()) else ShortNames()
 
     def _show(self, selector: str, parts: list[OutputPart]) -> None:
         if self._shown.get(selector) != parts:
@@ -147,7 +145,8 @@ class JobDialog(LiveDialog):
 
     def _describe(self, name: str, run: ListedRun) -> StyledText:
         run, job = self._runs.get(_run_key(run), run), self.find_job()
-        text = self._names().in_text(with_local_times(describe_run(name, run)))
+        text = with_local_times(describe_run(name, run))
+        text = job.node_names.in_text(text) if job else text
         if job and run.state == RunState.RUNNING:
             text += f", {short_duration(job.elapsed_ms(run))} so far"
         return cell(text, f"bold {STATE_STYLES.get(run.state, '')}")
@@ -215,14 +214,10 @@ class JobDialog(LiveDialog):
         except AgentRejectedRequestError as error:
             return [cell(str(error), "dim")]
         title = "end of the output" if output.truncated else "output"
-        node = self._names().node(output.run.node)
+        node = listed.node_names.node(output.run.node) if (listed := self._find()) else output.run.node
         origin = f"of the failed run at {local_time(output.run.started_ms)} on {node}"
         lines = [cell(line.expandtabs() or " ") for line in output.text.splitlines()]
         return [cell(f"{title} {origin}", "bold"), *(lines or [cell("(empty)", "dim")])]
-
-
-def _run_row(job: JobStatusPresenter, names: ShortNames, run: ListedRun) -> DashboardPaneRow:
-    return DashboardPaneRow(run_row(replace(run, node=names.node(run.node)), job.now_ms, job.waiting_for))
 
 
 def _run_key(run: JobRunSummary) -> str:

@@ -6,7 +6,6 @@ from leader.base.plurals import list_names
 from leader.display.formatting import cell
 from leader.display.job_list import JobStatusPresenter, state_cell
 from leader.display.local_time import brief_local_time
-from leader.display.short_names import ShortNames
 from leader.display.table import GAP, StyledText
 from leader.display.top.frames import FRAME_COLUMNS, FRAME_ROWS, Frame, grid, wrap_and_clip
 from leader.display.top.layout import MAX_NAME_WIDTH
@@ -23,7 +22,6 @@ def job_panel(
     job: JobStatusPresenter | None,
     command: str,
     runs: Sequence[JobRunSummary],
-    names: ShortNames,
     size: tuple[int, int],
 ) -> list[ScreenLine]:
     """Draw the panel. `command` is empty unless the user can read it, and `runs` until they have arrived."""
@@ -33,11 +31,11 @@ def job_panel(
     inner_width = width - FRAME_COLUMNS
     lines = wrap_and_clip(StyledText(command), inner_width, height // ROWS_PER_COMMAND_LINE)
     if job.status.lines:
-        lines.append((cell(GAP.join(_line_facts(job, names)), "dim"),))
+        lines.append((cell(GAP.join(_line_facts(job)), "dim"),))
     if job.is_untracked:
         lines += wrap_and_clip(StyledText(UNTRACKED_NOTE, "dim"), inner_width, height)
     elif job.status.recent:
-        rows = (_run_row(job, run, names) for run in runs[: height - FRAME_ROWS - len(lines) - 1])
+        rows = (_run_row(job, run) for run in runs[: height - FRAME_ROWS - len(lines) - 1])
         lines += grid([RUN_TITLES, *rows], right_aligned=[2])
     else:
         lines.append((StyledText("no run so far", "dim"),))
@@ -45,21 +43,21 @@ def job_panel(
     return frame.around(lines, width, height)
 
 
-def _line_facts(job: JobStatusPresenter, names: ShortNames) -> Iterator[str]:
+def _line_facts(job: JobStatusPresenter) -> Iterator[str]:
     line = job.status.lines[0]
     yield job.location
     yield f"user {line.user}"
     yield job.schedule
     if job.is_untracked:  # no run names a node
-        yield f"on {list_names([names.node(node) for node in line.nodes])}"
+        yield f"on {list_names([job.node_names.node(node) for node in line.nodes])}"
 
 
-def _run_row(job: JobStatusPresenter, run: JobRunSummary, names: ShortNames) -> ScreenLine:
+def _run_row(job: JobStatusPresenter, run: JobRunSummary) -> ScreenLine:
     state = state_cell(run, job.waiting_for)
     text = f"exit {run.code}" if run.state == "failed" and run.code else state.text
     return (
         StyledText(brief_local_time(run.started_ms, job.now_ms, with_zone=False)),
-        cell("" if run.state == "missed" else names.node(run.node, MAX_NAME_WIDTH)),
+        cell("" if run.state == "missed" else job.node_names.node(run.node, MAX_NAME_WIDTH)),
         job.duration(run),
         StyledText(text, state.style or "green" * (run.state == "done")),
     )

@@ -12,7 +12,6 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.job_list import JobStatusPresenter
 from leader.display.local_time import local_time
-from leader.display.short_names import ShortNames
 from leader.display.table import StyledText, TableColumn
 from leader.display.top import key_hints
 from leader.display.top.cluster_panels import cluster_panels
@@ -121,25 +120,24 @@ class MainView(Vertical):
             rows = layout.overview_rows(other_rows, layout.job_count or len(view.elections))
         elif self.pane == JOBS:
             rows = layout.enlarged_jobs_rows(other_rows)
-        names = state.short_names(view)
         self._header.show(header, dimmed=dimmed)
-        self._panels.show(self._upper_lines(data, names, rows) if has_panels else [], dimmed=dimmed)
-        self._draw_tables(view, names, wall_ms)
+        self._panels.show(self._upper_lines(data, rows) if has_panels else [], dimmed=dimmed)
+        self._draw_tables(view, wall_ms)
         self.shows_runs = bool(rows.job)
-        self._lower_panels.show(self._lower_lines(data, names, rows) if rows.job else [], dimmed=dimmed)
+        self._lower_panels.show(self._lower_lines(data, rows) if rows.job else [], dimmed=dimmed)
         self._draw_key_hints(view, self.selected_job())
 
-    def _upper_lines(self, data: DashboardHeaderData, names: ShortNames, rows: PanelRows) -> list[ScreenLine]:
+    def _upper_lines(self, data: DashboardHeaderData, rows: PanelRows) -> list[ScreenLine]:
         """Draw the panels above Jobs. Without the agent, the timeline ends at its last response."""
         layout, view = self._arrangement, data.agent
         now_ms = data.verdict.report.now_ms if data.offline_message else data.wall_ms
         return [
             *election_panel(view, data.history.leaderships, now_ms, layout.width),
             *self._cluster_lines.get((self._state.view, layout), lambda: cluster_panels(view, layout)),
-            *(self._events(data, names, (layout.width, rows.events_above)) if rows.events_above else ()),
+            *(self._events(data, (layout.width, rows.events_above)) if rows.events_above else ()),
         ]
 
-    def _lower_lines(self, data: DashboardHeaderData, names: ShortNames, rows: PanelRows) -> list[ScreenLine]:
+    def _lower_lines(self, data: DashboardHeaderData, rows: PanelRows) -> list[ScreenLine]:
         """Draw the selected job's panel and, on a wide terminal, Events to its left."""
         event_width = self._arrangement.width // 2 if rows.events_below else 0
         size, job = (self._arrangement.width - event_width, rows.job), self.selected_job()
@@ -147,32 +145,28 @@ class MainView(Vertical):
         # Only the duration of an active run depends on the time, and the form of a start on the day.
         time = data.wall_ms if job and job.status.running else _day(data.wall_ms)
         lines = self._job_lines.get(
-            (job and job._replace(now_ms=0), command, runs, names, size, time),
-            lambda: job_panel(job and job._replace(now_ms=data.wall_ms), command, runs, names, size),
+            (job and job._replace(now_ms=0), command, runs, size, time),
+            lambda: job_panel(job and job._replace(now_ms=data.wall_ms), command, runs, size),
         )
-        return (
-            side_by_side(self._events(data, names, (event_width, rows.job)), lines) if event_width else lines
-        )
+        return side_by_side(self._events(data, (event_width, rows.job)), lines) if event_width else lines
 
-    def _events(
-        self, data: DashboardHeaderData, names: ShortNames, size: tuple[int, int]
-    ) -> list[ScreenLine]:
+    def _events(self, data: DashboardHeaderData, size: tuple[int, int]) -> list[ScreenLine]:
         log = self._state.events
-        events = log.cluster_events(data.agent, names)
+        events = log.cluster_events(data.agent, self._state.names)
         return self._event_lines.get(
             (events, size, _day(data.wall_ms)),
             lambda: event_panel(events, log.outages.started_ms, data.wall_ms, size),
         )
 
-    def _draw_tables(self, view: ClusterStatusView, names: ShortNames, wall_ms: int) -> None:
+    def _draw_tables(self, view: ClusterStatusView, wall_ms: int) -> None:
         """Draw the pane's table. A small overview without jobs has the nodes below it."""
         state, pane, order, jobs = self._state, PANES[self.rows_pane], self.order, self._state.listed_jobs()
         events = []
         if self.pane == EVENTS:
             events = state.events.all_events(
-                view, names, {it.status.job: it.displayed_name for it in jobs.values()}
+                view, state.names, {it.status.job: it.displayed_name for it in jobs.values()}
             )
-        data = DashboardPaneData(view, names, events, jobs, wall_ms)
+        data = DashboardPaneData(view, state.names, events, jobs, wall_ms)
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
         leaders = [election.leader for election in view.elections]

@@ -45,6 +45,8 @@ class DashboardStateCache:
     status_ns: int = 0
     is_online: bool = False
     events: EventLog = field(default_factory=EventLog)
+    names: ShortNames = field(default_factory=ShortNames)
+    """Of the servers and the nodes, including former leaders."""
     history: LeadershipHistoryView = NO_HISTORY
     history_ns: int = 0
     job_status: JobStatusReport | None = None
@@ -76,6 +78,7 @@ class DashboardStateCache:
         self.history, self.history_ns = read_history(document), now
         self._former_leaders = frozenset(entry.node for entry in self.history.leaderships)
         self.events.update_history(self.history)
+        self._update_names()
 
     def update_jobs(self, document: Mapping[str, Any], _now: int) -> None:
         """Store a jobs response.
@@ -140,10 +143,11 @@ class DashboardStateCache:
             self.verdict.view, self.verdict.report.now_ms, was_offline=not self.is_online
         )
         self.view, self.status_ns, self.is_online = self.verdict.view, now, True
+        self._update_names()
 
-    def short_names(self, view: ClusterStatusView) -> ShortNames:
-        """Return the short names of the servers and the nodes, including former leaders."""
-        return ShortNames.of(view, self._former_leaders)
+    def _update_names(self) -> None:
+        if self.view:
+            self.names = ShortNames.of(self.view, self._former_leaders)
 
     def update_safeguards(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a safeguards response; raise ValueError if it is incompatible."""
@@ -153,8 +157,7 @@ class DashboardStateCache:
         """Return the jobs by "name/election", those with problems first."""
         if self.job_status is None or self.verdict is None:
             return {}
-        node_names = ShortNames.of(self.verdict.view)
-        inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations, node_names
+        inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations, self.names
         if (inputs, self._short_commands) != self._job_list_inputs:
             jobs = with_commands(summarize_jobs(*inputs), self._short_commands)
             self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}

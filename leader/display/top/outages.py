@@ -22,9 +22,8 @@ class ChangeKind(StrEnum):
     """It is no longer listed, and the agent does not report it as stopped."""
     NODE_JOINED = "node-joined"
     NODE_BACK = "node-back"
-    SERVER_SILENT = "server-silent"
-    SERVER_WITHOUT_VOTE = "server-no-vote"
-    """It responds, but may not vote."""
+    SERVER_LOST = "server-lost"
+    """It does not respond, or responds with errors."""
     SERVER_BACK = "server-back"
 
 
@@ -105,6 +104,4 @@ def _server_loss(server: RedisServerView, lease_ms: int, now_ms: int) -> Availab
     is_silent = silence_ms is not None and 2 * silence_ms >= lease_ms
     if server.votes and not (server.problem and is_silent):
         return None
-    if silence_ms and is_silent:
-        return AvailabilityChange(now_ms - silence_ms, ChangeKind.SERVER_SILENT, server.name)
-    return AvailabilityChange(now_ms, ChangeKind.SERVER_WITHOUT_VOTE, server.name)
+    return AvailabilityChange(now_ms - (silence_ms or 0) * is_silent, ChangeKind.SERVER_LOST, server.name)

@@ -138,8 +138,8 @@ def test_lost_majority_is_named_once_with_its_remedy(size) -> None:
     text = " ".join(" ".join(lines).split())
     assert lines[0].endswith("07:52:10 UTC")
     assert text.count("majority") == 1
-    assert "no majority, so no job can start here; restore access to Redis servers c, d, e" in text
-    assert row(lines, "do").endswith("leader doctor")
+    assert "no majority, so no job can start here" in text
+    assert "do restore access to Redis servers c, d, e" in text
 
 
 def test_lost_majority_has_each_servers_diagnosis_where_there_is_room() -> None:

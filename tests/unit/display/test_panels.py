@@ -7,7 +7,7 @@ import pytest
 from rich.cells import cell_len
 
 from leader.base.durations import SECOND_NS
-from leader.base.snapshot import LeadershipPeriodView
+from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView
 from leader.display.job_list import JobStatusPresenter
 from leader.display.short_names import ShortNames
 from leader.display.top.cluster_panels import cluster_panels
@@ -237,6 +237,39 @@ async def test_number_keys_enlarge_a_panel_below_the_same_header() -> None:
         await pilot.resize_terminal(60, 15)
         await eventually(lambda: "╭" not in screen(pilot))
         await shows(pilot, "lease 10s, generation 3, version 0.1.0")
+
+
+@pytest.mark.parametrize("size", [(80, 24), (140, 40), (79, 24)])
+@pytest.mark.parametrize("job_count", [0, 3])
+async def test_no_screen_of_the_overview_or_its_panes_has_a_domain_a_term_or_a_build(size, job_count) -> None:
+    """The problem and its remedy name a node too."""
+    domain, build = ".eu-west-1.compute.internal", "0.10.0.post20270105"
+    view = replace(
+        THREE,
+        node=THREE.node + domain,
+        version=build,
+        nodes=tuple(replace(node, name=node.name + domain, version=build) for node in THREE.nodes),
+        elections=(replace(THREE.elections[0], leader=f"web-1{domain}"),),
+    )
+    agent = agent_with_jobs(view, job_count)
+    agent.past = LeadershipHistoryView(tuple(replace(it, node=it.node + domain) for it in HISTORY), ())
+    agent.problems = (Problem("drift", f"web-3{domain} differs", own_remedy=f"repair web-3{domain}"),)
+    async with top(agent, size) as pilot:
+        await eventually(lambda: pilot.app.state.history == agent.past)
+        for key in "012345":
+            await pilot.press(key)
+            await shows(pilot, "web-3 differs", "do         repair web-3\n")
+            assert [text for text in ("compute", "post2027", str(TERM)) if text in screen(pilot)] == []
+
+
+async def test_nodes_pane_has_the_state_and_the_reason_of_the_panel() -> None:
+    """The filter also finds a node by its exact name."""
+    name = "ip-10-0-1-23.eu-west-1.compute.internal"
+    view = replace(THREE, nodes=(*THREE.nodes[:2], replace(THREE.nodes[2], name=name, reason="cron is hung")))
+    async with top(agent_with_jobs(view, 1), (140, 40)) as pilot:
+        for keys, caption in ((["0"], "3 nodes"), (["2", "/", *"compute", "enter"], "1 of 3 nodes")):
+            await pilot.press(*keys)
+            await shows(pilot, caption, "ip-10-0-1-23  cron fault", "cron is hung")
 
 
 # Election, Nodes and Redis servers.

@@ -102,6 +102,12 @@ def test_takeover_is_never_listed_before_the_previous_leaders_end(began, ended) 
     ]
 
 
+def test_node_that_leads_again_does_not_take_over_from_itself() -> None:
+    """Its agent was restarted."""
+    past = leadership("web-1", "07:50:00"), leadership("web-1", "07:00:00", "07:50:00", "released", 0)
+    assert listed(log_of(past))[0] == "07:50:00 web-1 resumed leading"
+
+
 def test_takeovers_by_different_nodes_all_follow_an_end_that_their_elections_share() -> None:
     """All of it happens within one second."""
     view, ended = large(2, 2), leadership("web-2", "07:00:00", "07:50:00", "expired")
@@ -127,10 +133,10 @@ def test_failover_of_many_elections_is_one_event() -> None:
     ("faulty", "events"),
     [
         (with_silent_node(12), ["07:54:10 node web-3 came back", "07:52:58 node web-3 went silent"]),
-        (SERVER_DOWN, ["07:54:10 Redis server c came back", "07:52:30 Redis server c stopped responding"]),
+        (SERVER_DOWN, ["07:54:10 Redis server c came back", "07:52:30 Redis server c became unavailable"]),
         (
             with_server(votes=False),
-            ["07:54:10 Redis server c came back", "07:53:10 Redis server c stopped voting"],
+            ["07:54:10 Redis server c came back", "07:53:10 Redis server c became unavailable"],
         ),
         (
             replace(THREE, nodes=THREE.nodes[:2]),
@@ -149,7 +155,7 @@ def test_loss_and_return_are_one_event_each(faulty, events) -> None:
 def test_outage_from_before_the_start_is_listed_only_if_its_beginning_is_known() -> None:
     """The agent has never reached the last server."""
     assert observed((0, with_silent_node(3600))) == ["06:52:10 node web-3 went silent"]
-    assert observed((0, SERVER_DOWN)) == ["07:51:30 Redis server c stopped responding"]
+    assert observed((0, SERVER_DOWN)) == ["07:51:30 Redis server c became unavailable"]
     assert observed((0, with_server(votes=False, answered_ms_ago=None))) == []
 
 
@@ -203,12 +209,12 @@ async def test_first_screen_and_pane_list_the_loss_and_return_of_a_server() -> N
     agent = FakeAgent(THREE)
     async with top(agent) as pilot:
         await shows(pilot, "none yet")
-        for view, sentence in ((SERVER_DOWN, "stopped responding"), (THREE, "came back")):
+        for view, sentence in ((SERVER_DOWN, "became unavailable"), (THREE, "came back")):
             agent.view = view
             agent.publish(EVENT)
             await shows(pilot, f"Redis server c {sentence}")
         await pilot.press("4")
-        await shows(pilot, "server-silent", "server-back")
+        await shows(pilot, "server-lost", "server-back")
 
 
 async def test_pane_has_the_history_once_and_the_agents_events_without_terms() -> None:
@@ -218,9 +224,11 @@ async def test_pane_has_the_history_once_and_the_agents_events_without_terms() -
     async with top(agent, (120, 24)) as pilot:
         await pilot.press("4")
         agent.publish({"event": "lost", "at": "2026-11-25T06:59:49Z", "term": PAST[0].term})
+        agent.publish({**EVENT, "event": "tick-claimed", "job": "archive"})
         agent.publish({**EVENT, "event": "job-disabled", "job": "python3-5ge4jrtqge", "uid": 0})
-        await shows(pilot, "06:59:49  leader-ended", "its agent or machine froze", "job python3 ")
+        await shows(pilot, "06:59:49  leader-ended", "its agent or machine froze", "job disabled: python3 ")
         assert (screen(pilot).count("06:59:49"), str(PAST[0].term) in screen(pilot)) == (1, False)
+        assert "tick" not in screen(pilot)
 
 
 def test_job_events_are_the_first_failure_and_the_recovery() -> None:

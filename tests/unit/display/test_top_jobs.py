@@ -36,9 +36,7 @@ async def test_first_screen_formats_only_the_visible_jobs(monkeypatch) -> None:
     agent = agent_with(MANY, replace(HEALTHY, jobs=()))
     agent.safeguard_report = report_of(healthy_state("abc"))
     formatted, job_row = set(), panes._job_row
-    monkeypatch.setattr(
-        panes, "_job_row", lambda job, names: formatted.add(job.status.job) or job_row(job, names)
-    )
+    monkeypatch.setattr(panes, "_job_row", lambda job: formatted.add(job.status.job) or job_row(job))
     async with top(agent) as pilot:
         await shows(pilot, " OK ", "press g", "job-0000", "job-0005")
         await pilot.press("end", "up", "enter")
