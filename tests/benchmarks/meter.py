@@ -42,6 +42,13 @@ def memory(pid: int) -> Memory:
     return Memory(int(rss[1]) * 1024 / 1e6, int(pss[1]) * 1024 / 1e6)
 
 
+def peak_rss_mb(pid: int) -> float:
+    """Return a process's largest resident set size since its last `exec`."""
+    found = re.search(r"^VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
+    assert found
+    return int(found[1]) * 1024 / 1e6
+
+
 def cpu_ns(pid: int) -> int:
     """Return a process's CPU time, including threads that have exited."""
     return time.clock_gettime_ns(~pid << 3 | SCHEDULED)

@@ -183,19 +183,24 @@ def visit(node: Node, job: str) -> None:
         assert expected in fetch_page(node, path), path
 
 
-def measure_delay(case: str, node: Node, step: Callable[[], object], seconds: int) -> None:
-    """Report the slowest of continuous liveness probes, while `step` is repeated."""
+def worst_probe_ms(node: Node, load: Callable[[], object]) -> float:
+    """Return the time of the slowest of continuous liveness probes, while `load` runs."""
     worst_ns = 0
     with ThreadPoolExecutor(1) as pool:
-        screen = pool.submit(repeat, step, seconds)
+        screen = pool.submit(load)
         while not screen.done():
             started_ns = now_ns()
             assert node.get("/livez") == 200
             worst_ns = max(worst_ns, now_ns() - started_ns)
             time.sleep(0.005)
         screen.result()
+    return worst_ns / MILLISECOND_NS
+
+
+def measure_delay(case: str, node: Node, step: Callable[[], object], seconds: int) -> None:
+    """Report the slowest liveness probe while `step` is repeated."""
     figures = (
-        Figure("worst", worst_ns / MILLISECOND_NS, "ms", most=MAX_DELAY_MS),
+        Figure("worst", worst_probe_ms(node, partial(repeat, step, seconds)), "ms", most=MAX_DELAY_MS),
         Figure("RSS", memory(node.pid).rss, "MB"),
     )
     report_row(f"a probe with 2,000 jobs and {case}", OWN, figures, f"{seconds} s")

@@ -8,6 +8,7 @@ from leader.base.steps import Steps, collect
 from leader.http_server.http import HttpResponse, json_response, json_response_in_steps, sliced
 from leader.http_server.router import FeatureRoutes
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.next_runs import NextRunCache
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import TimeZone
 
@@ -17,11 +18,13 @@ def register_inventory_routes(
 ) -> None:
     """Register the route. `nodes` returns each node's current cron status and inventory."""
 
-    def inventory() -> Steps[HttpResponse]:
-        document = yield from inventory_document(own_node, nodes(), clock.wall_ms())
+    def inventory(query: str) -> Steps[HttpResponse]:
+        document = yield from inventory_document(
+            own_node, nodes(), clock.wall_ms(), is_brief=query == "brief"
+        )
         return (yield from json_response_in_steps(document))
 
-    routes.get("/v1/inventory", lambda request: sliced(request, inventory))
+    routes.get("/v1/inventory", lambda request: sliced(request, lambda: inventory(request.query)))
 
 
 def register_scanned_leader_route(routes: FeatureRoutes, leaders: Callable[[], Mapping[str, str]]) -> None:
@@ -38,11 +41,15 @@ def scanned_leaders(
 
 
 def inventory_document(
-    own_node: str, nodes: Mapping[str, NodeCronSnapshot], now_ms: int
+    own_node: str, nodes: Mapping[str, NodeCronSnapshot], now_ms: int, *, is_brief: bool = False
 ) -> Steps[dict[str, object]]:
     """Build the JSON document that lists each node's leader-managed crontab lines (its inventory).
 
     Nodes refer to their inventories by digest, so identical ones appear only once.
+
+    With `is_brief` (the internal query `?brief`), each inventory lists only one line, a protected one if
+    possible. That tells the doctor whether a node has such lines. All lines would take 22 MB if 40 nodes have
+    2,000 each, and differ in one of them.
     """
     inventories = {node.status.digest: node.inventory for node in nodes.values() if node.inventory}
     zones = list(dict.fromkeys(inventory.zone for inventory in inventories.values()))
@@ -56,14 +63,17 @@ def inventory_document(
         }
         for name, node in sorted(nodes.items())
     ]
-    described = {}
+    described, next_runs = {}, NextRunCache()
     for digest, inventory in inventories.items():
-        described[digest] = yield from _describe(inventory, zones, now_ms)
+        listed = inventory.lines
+        if is_brief:
+            listed = next(((line,) for line in listed if line.is_protected), listed[:1])
+        lines = yield from collect(lambda line: _describe_line(line, next_runs.get(line, now_ms)), listed)
+        described[digest] = _describe(inventory, zones, now_ms) | {"lines": lines}
     return {"node": own_node, "nodes": statuses, "inventories": described}
 
 
-def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -> Steps[dict[str, object]]:
-    lines = yield from collect(lambda line: _describe_line(line, now_ms), inventory.lines)
+def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -> dict[str, object]:
     return {
         "complete": inventory.is_complete,
         "time_zone": inventory.zone.name,
@@ -72,11 +82,10 @@ def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -
         ),
         "scan_errors": inventory.scan_errors,
         "findings": inventory.findings,
-        "lines": lines,
     }
 
 
-def _describe_line(line: GuardedCrontabLine, now_ms: int) -> dict[str, object]:
+def _describe_line(line: GuardedCrontabLine, next_run_ms: int | None) -> dict[str, object]:
     return {
         "job": line.job,
         "election": line.election,
@@ -86,7 +95,7 @@ def _describe_line(line: GuardedCrontabLine, now_ms: int) -> dict[str, object]:
         "number": line.number,
         "schedule": line.schedule.text,
         "time_zone": line.zone.name,
-        "next_run_ms": line.next_run_ms(now_ms),
+        "next_run_ms": next_run_ms,
         "may_claim": line.may_claim,
         "is_claiming": line.is_claiming,
         "predictable": line.is_predictable,
