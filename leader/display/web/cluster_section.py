@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from leader.base.plurals import format_count
 from leader.base.snapshot import ClusterStatusView
-from leader.display.formatting import cell, format_age
+from leader.display.formatting import cell, format_age, short_version
 from leader.display.history import incident_table, leadership_table
 from leader.display.nodes import describe_nodes, most_relevant, unlisted_stopped_count
 from leader.display.safeguards import safeguard_table
@@ -19,8 +19,6 @@ from leader.problems.safeguards import SafeguardReport, SafeguardState
 MAX_NODE_ROWS = 20
 MAX_HISTORY_ROWS = 20
 """The limit on leaderships and on incidents, equal to the default of `leader history`."""
-OMITTED_COLUMNS = ("TERM",)
-"""Only programs compare terms."""
 
 
 def cluster_section(data: WebPageData) -> Iterator[Html]:
@@ -42,11 +40,10 @@ def cluster_section(data: WebPageData) -> Iterator[Html]:
 
 
 def _for_page(table: TableData, names: ShortNames) -> TableData:
-    """Return a table of the commands with short names, and without the omitted columns."""
-    kept = [index for index, column in enumerate(table.columns) if column.title not in OMITTED_COLUMNS]
-    copy = TableData(*(table.columns[index] for index in kept))
+    """Return a table of the commands with short names in all its sentences."""
+    copy = TableData(*table.columns)
     for row in table.rows:
-        copy.add_row(*(names.in_cell(row[index]) for index in kept))
+        copy.add_row(*map(names.in_cell, row))
     return copy
 
 
@@ -59,7 +56,7 @@ def _node_section(view: ClusterStatusView) -> Iterator[Html]:
             node.name_cell(),
             node.label(),
             cell(format_age(node.seen_ms_ago)),
-            cell(node.entry.version if node.entry else ""),
+            cell(short_version(node.entry.version, view.version) if node.entry else ""),
             *vitals_cells(node.live_entry.vitals if node.live_entry else None),
             node.reason_cell(),
         )
