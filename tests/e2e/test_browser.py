@@ -111,6 +111,7 @@ def test_healthy_job_takes_two_lines_on_a_phone(page: Page, url: str) -> None:
         False,
         False,
         False,
+        False,
     ]
 
 

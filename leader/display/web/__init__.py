@@ -6,5 +6,6 @@ so the server refuses a POST with an `Origin` header.
 It refreshes with a script, which is allowed by its hash. A reload during a restart of the agent would end on
 the browser's error page.
 
-Read `page.py` first, then `overview.py`. `agent/page_route.py` collects their data.
+Read `page.py` first, then `overview.py` and `cluster_section.py`.
+`agent/page_route.py` collects their data.
 """

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from leader.base.sanitize import printable
 from leader.display.job_list import SKIPPED_STATES, JobStatusPresenter, describe_state, run_mark
 from leader.display.local_time import local_time
-from leader.display.web.markup import Html, element, join, legend
+from leader.display.web.markup import Html, element, join, legend, mark_style
 from leader.model.gap import late_delay_ms
 from leader.model.job_status import JobRunSummary
 
@@ -82,5 +82,5 @@ def _bar(job: JobStatusPresenter, run: JobRunSummary, index: int, longest_ms: in
         parts.append(element("text", text, x=f"{middle:g}%", y=top - LABEL_GAP_PX, class_="duration"))
     for number, label in enumerate(labels, 1):
         parts.append(element("text", label, x=f"{middle:g}%", y=BASELINE_PX + number * LINE_PX))
-    style = "green running" if run.state == "running" else run_mark(run.state).style
+    style = "green running" if run.state == "running" else mark_style(run.state)
     return element("g", *parts, class_=style.removeprefix("bold "))

@@ -18,7 +18,9 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     """Render the job that the query names, once for each election that has it."""
     yield element("nav", element("a", "← All jobs and problems", href=WebPageQuery(every=query.every).url))
     if not data.jobs.jobs:
-        yield element("p", f"This node knows no job “{printable(query.job)}”.")
+        # The name may be one that several jobs would share, such as `python`.
+        search = element("a", "Search for it", href=WebPageQuery(search=query.job, every=query.every).url)
+        yield element("p", f"This node knows no job “{printable(query.job)}”. ", search)
     problems = data.problems.problems
     inputs = data.jobs, problems, data.scanned_leaders, data.annotations, data.names
     for job in summarize_jobs(*inputs, is_one_name=True):
@@ -26,7 +28,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
         yield element("h2", printable(f"Job {job.title}"))
         lines = [element("p", unbroken_words(line.text), class_=line.style) for line in job_state_lines(job)]
         if job.problem:  # its message is the first line
-            lines.insert(1, remedy(printable(job.problem.remedy)))
+            lines.insert(1, remedy(data.names.in_text(printable(job.problem.remedy))))
         yield from lines
         for line in status.lines:
             yield from (styled("p", detail) for detail in crontab_line_details(job, line))

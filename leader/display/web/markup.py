@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable, Sequence
 
+from leader.display.job_list import run_mark
 from leader.display.table import EMPTY_VALUE, StyledText, TableData
+from leader.model.runs import ENDED
 
 
 class Html(str):
@@ -40,6 +42,11 @@ def element(tag: str, *children: str, **attributes: object) -> Html:
 def styled(tag: str, text: StyledText) -> Html:
     """Return an element whose classes are the words of the text's terminal style."""
     return element(tag, text.text, class_=text.style)
+
+
+def mark_style(state: str) -> str:
+    """Return the classes of a run's state. An ended run is blue: it has run, but may not have succeeded."""
+    return "blue" if state == ENDED else run_mark(state).style
 
 
 def badge(text: StyledText) -> Html:

@@ -70,7 +70,7 @@ def _problem(message: VerdictMessage, data: WebPageData, query: WebPageQuery) ->
         "section",
         element("p", _with_links(message.problem, text, data, query), class_=message.style),
         *(element("p", data.names.in_text(detail)) for detail in message.details),
-        remedy(message.remedy),
+        remedy(data.names.in_text(message.remedy)),
         class_=f"problem {SEVERITY_COLOURS[message.severity]}",
     )
 

@@ -51,7 +51,7 @@ def _bar(day: JobDayView, index: int, scale_ms: int) -> Html:
     if day.mean_ms is not None and day.max_ms is not None:
         tooltip += f", mean {short_duration(day.mean_ms)}, max {short_duration(day.max_ms)}"
         left, width = f"{middle - BAR_PERCENT / 2:g}%", f"{BAR_PERCENT:g}%"
-        colour = "dim" if day.ended else "green"
+        colour = "blue" if day.ended else "green"
         for duration_ms, style in ((day.max_ms, f"{colour} max"), (day.mean_ms, colour)):
             height = max(MIN_BAR_PX, round(MAX_BAR_PX * min(1, duration_ms / scale_ms)))
             top = BASELINE_PX - height

@@ -6,7 +6,7 @@ import pytest
 
 from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.display.job_list import JobStatusPresenter, summarize_jobs
-from leader.display.jobs import job_notes, job_state_lines, job_table, piped_job_table
+from leader.display.jobs import job_notes, job_state_lines, job_table, piped_job_table, run_table
 from leader.display.logged_runs import logged_run_table
 from leader.display.verdict import describe_problem, verdict_lines
 from leader.model.job_history import JobHistory, JobHistoryEntry
@@ -88,6 +88,12 @@ def test_jobs_with_the_same_problem_share_a_note() -> None:
         "each of a, b, c and 2 more was missed",
         "4 recovered jobs had missed runs in the last hour: r2, r3, r4 and 1 more",
     ]
+
+
+def test_missed_run_has_no_node_on_a_terminal() -> None:
+    """Nobody has run it. A pipe keeps the node that has recorded it."""
+    table = run_table(JobStatusPresenter(replace(SCHEDULED, runs=(MISSED,)), None, WALL_MS))
+    assert ["web-1" in render(table, width=width) for width in (80, None)] == [False, True]
 
 
 def test_count_of_further_failures_is_no_item_of_the_verdict() -> None:

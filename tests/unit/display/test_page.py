@@ -4,6 +4,7 @@ from base64 import b64encode
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from html.parser import HTMLParser
+from urllib.parse import urlencode
 
 import pytest
 
@@ -230,6 +231,7 @@ def test_long_job_list_is_paginated_with_failing_jobs_first() -> None:
     assert [len(page.rows()) for page in (first, second, last)] == [JOBS_PER_PAGE, JOBS_PER_PAGE, 50]
     assert len({row["Job"] for page in (first, second, last) for row in page.rows()}) == 250
     assert first.rows()[0]["Job"] == "job-249"
+    assert f"#{first.find('section')[-1].attributes['id']}" in first.links().values()
     assert [page.find("nav")[0].links() for page in (first, second, last)] == [
         {"Next": "?page=2"},
         {"Previous": "?", "Next": "?page=3"},
@@ -237,14 +239,14 @@ def test_long_job_list_is_paginated_with_failing_jobs_first() -> None:
     ]
 
 
-@pytest.mark.parametrize(("search", "count"), [("JOB-24", 10), ("cron.d/jobs", 250), ("other", 0)])
-def test_search_matches_job_names_and_crontab_files(search: str, count: int) -> None:
+@pytest.mark.parametrize(("search", "count"), [("JOB-24", 10), ("cron.d/jobs", 250), ("default", 250), ("other", 0)])
+def test_search_matches_job_names_elections_and_crontab_files(search: str, count: int) -> None:
     """The field keeps the text, and so do the links to further pages."""
     page = parse_page(replace(DATA, jobs=MANY_JOBS), search=search)
     assert f"Jobs that match “{search}”: {count}." in page.text
     assert sum(text.startswith("job-") for text in page.links()) == min(count, JOBS_PER_PAGE)
     assert page.find("input")[0].attributes["value"] == search
-    assert page.links().get("Next") == ("?search=cron.d%2Fjobs&page=2" if count > JOBS_PER_PAGE else None)
+    assert page.links().get("Next") == (f"?{urlencode({'search': search})}&page=2" if count > JOBS_PER_PAGE else None)
 
 
 def test_pages_show_no_next_run_if_the_leader_lacks_the_line() -> None:
