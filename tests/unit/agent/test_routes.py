@@ -116,7 +116,7 @@ async def test_node_name_cannot_inject_response_headers(path: Path) -> None:
     [
         ("/", 200, b'data-every="10"'),
         ("/?every=60", 200, b'data-every="60"'),
-        ("/?search=&page=2", 200, b"<h2>Cluster</h2>"),
+        ("/?search=&page=2", 200, b"<h2>Elections</h2>"),
         ("/?job=nope%ff", 404, b"knows no job"),
     ],
 )

@@ -239,14 +239,18 @@ def test_long_job_list_is_paginated_with_failing_jobs_first() -> None:
     ]
 
 
-@pytest.mark.parametrize(("search", "count"), [("JOB-24", 10), ("cron.d/jobs", 250), ("default", 250), ("other", 0)])
+@pytest.mark.parametrize(
+    ("search", "count"), [("JOB-24", 10), ("cron.d/jobs", 250), ("default", 250), ("other", 0)]
+)
 def test_search_matches_job_names_elections_and_crontab_files(search: str, count: int) -> None:
     """The field keeps the text, and so do the links to further pages."""
     page = parse_page(replace(DATA, jobs=MANY_JOBS), search=search)
     assert f"Jobs that match “{search}”: {count}." in page.text
     assert sum(text.startswith("job-") for text in page.links()) == min(count, JOBS_PER_PAGE)
     assert page.find("input")[0].attributes["value"] == search
-    assert page.links().get("Next") == (f"?{urlencode({'search': search})}&page=2" if count > JOBS_PER_PAGE else None)
+    assert page.links().get("Next") == (
+        f"?{urlencode({'search': search})}&page=2" if count > JOBS_PER_PAGE else None
+    )
 
 
 def test_pages_show_no_next_run_if_the_leader_lacks_the_line() -> None:
