@@ -15,6 +15,7 @@ from leader.display.jobs import CrontabCommands
 from leader.display.short_names import ShortNames
 from leader.display.top.event_log import EventLog
 from leader.display.top.events import StreamEvent
+from leader.display.top.memo import LastResult
 from leader.jobs.crontab.short_commands import ShortCommands, short_commands
 from leader.membership.service_fields import decode_service_status
 from leader.model.annotations import AnnotationReport
@@ -65,8 +66,7 @@ class DashboardStateCache:
     _read_lines: object = None
     _commands_expiry_ns: int = 0
     _former_leaders: frozenset[str] = frozenset()
-    _job_list: Mapping[str, JobStatusPresenter] = field(default_factory=dict)
-    _job_list_inputs: object = None
+    _job_list: LastResult[Mapping[str, JobStatusPresenter]] = field(default_factory=LastResult)
     _runs: Mapping[tuple[str, str], Sequence[JobRunSummary]] = field(default_factory=dict)
 
     def update_history(self, document: Mapping[str, Any], now: int) -> None:
@@ -158,11 +158,12 @@ class DashboardStateCache:
         if self.job_status is None or self.verdict is None:
             return {}
         inputs = self.job_status, self.verdict.problems, self.scanned_leaders, self.annotations, self.names
-        if (inputs, self._short_commands) != self._job_list_inputs:
+
+        def list_jobs() -> Mapping[str, JobStatusPresenter]:
             jobs = with_commands(summarize_jobs(*inputs), self._short_commands)
-            self._job_list = {f"{job.status.job}/{job.status.election}": job for job in jobs}
-            self._job_list_inputs = inputs, self._short_commands
-        return self._job_list
+            return {f"{job.status.job}/{job.status.election}": job for job in jobs}
+
+        return self._job_list.get((*inputs, self._short_commands), list_jobs)
 
     def add_event(self, event: StreamEvent) -> None:
         """Store an event from the agent's stream."""

@@ -101,8 +101,9 @@ class FakeAgent:
         if error := self.errors.get("verdict"):
             raise error
         report = report_from_status(self.view, self.view.jobs, self.past.incidents, WALL_MS)
-        report = replace(report, problems=(*report.problems, *self.problems))
-        return json.loads(json_line(report)) | {"status": await self.status()}
+        problems = [problem.to_verdict_json() for problem in (*report.problems, *self.problems)]
+        document = {"node": report.node, "now_ms": report.now_ms, "problems": problems}
+        return json.loads(json_line(document)) | {"status": await self.status()}
 
     async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
         if self.is_offline:

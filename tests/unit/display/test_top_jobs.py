@@ -44,6 +44,17 @@ async def test_first_screen_formats_only_the_visible_jobs(monkeypatch) -> None:
     assert len(formatted) < 60
 
 
+async def test_redraw_without_new_data_draws_neither_the_cluster_nor_events_nor_the_job(monkeypatch) -> None:
+    """Only the countdowns change."""
+    async with top(agent_with(), (140, 40)) as pilot:
+        await shows(pilot, "exit 75", "07:51:09")
+        with monkeypatch.context() as patch:
+            pilot.app.draw()
+            for panel in ("cluster_panels", "event_panel", "job_panel"):
+                patch.setattr(f"leader.display.top.main_view.{panel}", None)
+            pilot.app.draw()
+
+
 async def test_enter_opens_a_logged_run_and_escape_goes_back() -> None:
     """Output is no markup, long lines wrap, and a piece may end inside a line."""
     agent = agent_with()
