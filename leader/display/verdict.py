@@ -42,7 +42,6 @@ class VerdictMessage(NamedTuple):
 
     severity: NagiosCheckSeverity
     text: str
-    command: str = ""
     problem: Problem | None = None
     """None if the message only counts further problems like the one before it."""
     details: tuple[str, ...] = ()
@@ -58,7 +57,11 @@ class VerdictMessage(NamedTuple):
 
     def terminal_text(self, view: ClusterStatusView) -> str:
         """Return the sentence with local times and short node names, and without the only election."""
-        text = ShortNames.of(view).in_text(with_local_times(self.text))
+        text = self.text
+        if self.problem and self.problem.kind == ProblemKind.SERVER_DOWN:
+            # Its note counts the remaining nodes and servers, which every screen shows below it.
+            text = printable(replace(self.problem.without_remedy(), note="").message)
+        text = ShortNames.of(view).in_text(with_local_times(text))
         if self.problem and self.problem.kind == ProblemKind.NO_LEADER and has_only_default(view.elections):
             return text.replace(f" {DEFAULT_ELECTION}", "", 1)
         return text
@@ -77,11 +80,10 @@ def verdict_messages(
         problems = list(group)
         listed = problems[:max_per_kind]
         for problem in listed:
-            command = "" if problem.properties.shows_command else printable(problem.command)
             text = _describe_fault(problem.without_remedy(), verdict.report.now_ms)
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
             remedy = printable(problem.remedy)
-            messages.append(VerdictMessage(severity_of(problem), text, command, problem, details, remedy))
+            messages.append(VerdictMessage(severity_of(problem), text, problem, details, remedy))
         if more := len(problems) - len(listed):
             is_failure = kind == ProblemKind.FAILED
             rest = (

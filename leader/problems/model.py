@@ -78,7 +78,7 @@ class Problem:
     short_name: str = ""
     """The job's short name when the problem was found, if it had one."""
     is_plain: bool = False
-    """Whether only the public fields are known, so that `fault` includes the cause and the note."""
+    """Whether only the public fields are known, so that `fault` includes the cause."""
 
     def __post_init__(self) -> None:
         if not self.is_plain:
@@ -153,6 +153,7 @@ class Problem:
     def to_verdict_json(self) -> dict[str, Any]:
         """Return the public fields, and those that the screens need to tell the remedy from the message."""
         extra = {
+            "note": self.note,
             "advice": self.advice,
             "remedy": self.own_remedy,
             "variant": self.variant,
@@ -165,10 +166,11 @@ class Problem:
     def from_verdict_json(cls, document: Mapping[str, Any]) -> "Problem":
         """Decode the result of `to_verdict_json`; raise KeyError or TypeError if it is invalid."""
         problem = cls.from_json(document)
-        advice = str(document.get("advice", ""))
+        note, advice = str(document.get("note", "")), str(document.get("advice", ""))
         return replace(
             problem,
-            fault=problem.fault.removesuffix(str(FaultText(advice=advice))),
+            fault=problem.fault.removesuffix(str(FaultText(note=note, advice=advice))),
+            note=note,
             advice=advice,
             own_remedy=str(document.get("remedy", "")),
             short_name=str(document.get("short_name", "")),

@@ -69,11 +69,11 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
 
 
 def _describe_reserves(state: ClusterState) -> str:
-    """Describe the remaining redundancy, as in "no spare leader; 2 of 3 Redis servers"."""
+    """Describe the remaining redundancy, as in "no spare leader; 2 of 3 Redis servers left"."""
     spares = sum(_can_take_over(state, node) for node in state.view.nodes) - 1
     leaders = f"{spares if spares > 0 else 'no'} spare leader{'s' if spares > 1 else ''}"
     servers = state.view.instances
-    return f"{leaders}; {sum(server.votes for server in servers)} of {len(servers)} Redis servers"
+    return f"{leaders}; {sum(server.votes for server in servers)} of {len(servers)} Redis servers left"
 
 
 def _can_take_over(state: ClusterState, node: NodeView) -> bool:

@@ -22,7 +22,7 @@ def test_machine_that_was_shut_down_is_alerted_by_its_node_name(cluster):
     cluster.start(names=TWO_NODES)
     (follower,) = cluster.followers()
     follower.shut_down()
-    (alert,) = expect_after(cluster, 5, f"{follower} is down, and Redis server ")
+    (alert,) = expect_after(cluster, 5, f"{follower} and its Redis server are down")
     assert "no spare leader; 2 of 3 Redis servers" in alert.text
     assert alert.summary == f"test: {follower} is down; jobs continue on {cluster.leader()}"
     follower.boot()

@@ -28,9 +28,9 @@ def test_server_keeps_its_nodes_name_after_the_machine_is_gone(cluster, end):
     leader, (host, _) = cluster.leader(), cluster.followers()
     getattr(host, end)()
     cluster.wait(minutes=6)
-    fault = f"{host.name} and its Redis server are down (1 spare leader; 2 of 3 Redis servers)"
+    fault = f"{host.name} and its Redis server are down (1 spare leader; 2 of 3 Redis servers left)"
     assert leader.problems() == [fault]
-    assert f"do: start the machine {host.name}, or check its network" in leader.terminal_output(
+    assert f"are down\n  do: start the machine {host.name}, or check its network" in leader.terminal_output(
         "leader status"
     )
     cluster.alerts.expect(fault)

@@ -103,7 +103,7 @@ def test_machine_that_is_down_raises_only_the_alert_of_its_server(cluster):
     cluster.start(names=TWO_NODES)
     cluster.followers()[0].power_off()
     cluster.wait(minutes=13)
-    cluster.alerts.expect("(no spare leader; 2 of 3 Redis servers)")
+    cluster.alerts.expect("(no spare leader; 2 of 3 Redis servers left)")
 
 
 @pytest.mark.slow

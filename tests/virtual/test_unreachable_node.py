@@ -18,7 +18,8 @@ def test_absent_listen_address_warns_after_five_minutes_without_an_alert(cluster
     assert problem_kinds(node) == []
     cluster.wait(minutes=4)
     assert health(node).startswith("LEADER WARNING - this node cannot be reached at 10.0.0.51:8009")
-    assert "safeguard-weakened: this node cannot be reached" in node.run("leader doctor").output
+    doctor = node.run("leader doctor")
+    assert (doctor.result, doctor.output.count("this node cannot be reached")) == (1, 1)
     absent.clear()
     cluster.wait(minutes=1.5)
     assert (problem_kinds(node), cluster.alerts.received) == ([], [])

@@ -328,6 +328,8 @@ def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
     )  # the only election
     if kind == ProblemKind.NO_MAJORITY:  # screens combine it with the problems of the servers
         message = "no majority"
+    elif kind == ProblemKind.SERVER_DOWN:  # screens have tables in place of its note
+        message = message.replace(f" ({problem.note})", "")
     elif kind == ProblemKind.SLOW:  # screens give the run's present age
         message = message.partition(" after ")[0]
     assert [name for name, text in texts.items() if message not in text] == []

@@ -41,10 +41,10 @@ def test_dead_machine_is_named_with_the_remaining_reserves(
     """A paused node is no spare leader."""
     state = without_machine_c(node_ms_ago, server_ms_ago)
     assert server_message(state) == (
-        "c is down, and Redis server c refuses connections (1 spare leader; 2 of 3 Redis servers)"
+        "c is down, and Redis server c refuses connections (1 spare leader; 2 of 3 Redis servers left)"
     )
     state = replace(state, conditions={"b": NodeConditions(contends=False)})
-    assert server_message(state).endswith("(no spare leader; 2 of 3 Redis servers)")
+    assert server_message(state).endswith("(no spare leader; 2 of 3 Redis servers left)")
 
 
 @pytest.mark.parametrize("fault", [fault for fault in CronReadiness if fault.is_fault])
