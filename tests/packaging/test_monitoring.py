@@ -39,6 +39,7 @@ def nodes(deb: Path) -> Iterator[list[Machine]]:
             node.do(f"leader config set api.listen {address}:8009")
         first.write("/etc/nagios/nrpe.d/leader.cfg", example("monitoring/nrpe.cfg").read_text())
         first.write("/etc/nagios/nrpe.d/hosts.cfg", f"allowed_hosts={ADDRESSES[0]}\n")
+        first.do("systemd-tmpfiles --create --prefix /run/nagios")  # a real machine does that at boot
         first.do("systemctl restart nagios-nrpe-server")
         wait_for_code(first, OK)
         yield machines
@@ -52,7 +53,14 @@ def check(node: Machine, command: str) -> tuple[int, str]:
 
 def wait_for_code(node: Machine, code: int) -> str:
     """Wait until NRPE returns this exit code, and return its line."""
-    return until(lambda: (seen := check(node, CHECK_NRPE))[0] == code and seen[1], f"NRPE returns {code}", 60)
+
+    def line() -> str:
+        seen, output = check(node, CHECK_NRPE)
+        if seen != code:
+            raise LookupError(f"{seen}: {output}")
+        return output
+
+    return until(line, f"NRPE returns {code}", 60, poll_s=1)
 
 
 def test_checks_follow_the_health_and_the_remedy_restores_it(nodes: list[Machine]) -> None:

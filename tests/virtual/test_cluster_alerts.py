@@ -26,7 +26,7 @@ def test_machine_that_was_shut_down_is_alerted_by_its_node_name(cluster):
     assert "no spare leader; 2 of 3 Redis servers" in alert.text
     assert alert.summary == f"test: {follower} is down; jobs continue on {cluster.leader()}"
     follower.boot()
-    (recovery,) = expect_after(cluster, 1, f"was: {follower} is down")
+    (recovery,) = expect_after(cluster, 1, f"was: {follower} and its Redis server are down")
     assert recovery.summary == f"test: resolved: {follower} is back"
 
 

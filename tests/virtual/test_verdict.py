@@ -68,7 +68,7 @@ def test_doctor_begins_with_its_own_faults_as_soon_as_cron_has_stopped(cluster):
 
 
 def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):
-    """A pipe and the API keep one problem for each job."""
+    """The API keeps one problem for each job. In a pipe, they would exceed the length of the line."""
     cluster.start("".join(f"* * * * * root leader once {name} -- {name}\n" for name in "abcde"), ONE_NODE)
     node = cluster.leader()
     cluster.wait_until("01:57:30")
@@ -78,8 +78,7 @@ def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):
     cluster.wait_until("02:02:30")
     terminal_health = node.run("sh -c 'TERM=dumb leader health'").output
     page_header = page_without_links(node).partition("</header>")[0]
-    for text in (node.terminal_output("leader status"), terminal_health, page_header):
+    for text in (node.terminal_output("leader status"), terminal_health, health(node), page_header):
         assert "5 recovered jobs had missed runs in the last hour: a, b, c and 2 more" in text
         assert text.count("in the last hour") == 1
-    assert "job a had 3 missed runs in the last hour" in health(node)
     assert [problem["job"] for problem in node.get("/v1/problems")["problems"]] == list("abcde")
