@@ -51,12 +51,12 @@ def check(node: Machine, command: str) -> tuple[int, str]:
     return result.code, result.output
 
 
-def wait_for_code(node: Machine, code: int) -> str:
-    """Wait until NRPE returns this exit code, and return its line."""
+def wait_for_code(node: Machine, code: int, text: str = "") -> str:
+    """Wait until NRPE returns this exit code and a line with this text, and return that line."""
 
     def line() -> str:
         seen, output = check(node, CHECK_NRPE)
-        if seen != code:
+        if seen != code or text not in output:
             raise LookupError(f"{seen}: {output}")
         return output
 
@@ -71,7 +71,7 @@ def test_checks_follow_the_health_and_the_remedy_restores_it(nodes: list[Machine
     assert check(first, f"{CHECK_HTTP.strip()} --method HEAD")[0] == OK
 
     third.do("systemctl stop leader-redis")
-    name, line = third.do("hostname").strip(), wait_for_code(first, WARNING)
+    name, line = third.do("hostname").strip(), wait_for_code(first, WARNING, "refuses")
     remedy = re.search(rf"the Redis server on {name} refuses connections; run on {name}: (.+) \|", line)
     assert remedy, line
     assert check(first, CHECK_HTTP)[0] == CRITICAL
@@ -79,7 +79,7 @@ def test_checks_follow_the_health_and_the_remedy_restores_it(nodes: list[Machine
     assert first.run("leader doctor").output.count("refuses connections") == 1
 
     second.do("systemctl stop leader-redis")
-    assert "no majority" in wait_for_code(first, CRITICAL)
+    wait_for_code(first, CRITICAL, "no majority")
 
     for node in second, third:
         node.do(remedy[1])

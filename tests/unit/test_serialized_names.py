@@ -63,7 +63,7 @@ FIELDS = {
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
     NodePauseResult: "pause warning is_saved",
-    RunningJobsSummary: "election guarded jobs is_returning due_line services owners leftovers",
+    RunningJobsSummary: "election guarded jobs is_returning due_line services owners leftovers job_names",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services"
     " alert_kinds disk_fault former_cluster rivals source has_namesake hosted_server",
