@@ -211,7 +211,7 @@ def test_top_shows_all_panels_of_the_previous_releases_agent(
         node.program = current
         with top_of(node, directory) as screen:
             screen.tmux("resize-window", "-x", "140", "-y", "40")
-            screen.shows("old has led for", "votes for old", "old began to lead", "done    old", "poll ")
+            screen.shows("old has led for", "votes for old", "old began to lead", "ms  done", "│ poll")
 
 
 def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> None:

@@ -33,7 +33,7 @@ from leader.display.top.following import (
 from leader.display.top.job_dialog import JobDialog
 from leader.display.top.main_view import MainView
 from leader.display.top.model import DashboardStateCache
-from leader.display.top.panes import ELECTIONS, EVENTS, OVERVIEW, PANES
+from leader.display.top.panes import ELECTIONS, EVENTS, JOBS, OVERVIEW, PANES
 from leader.display.top.widgets import AsciiOutputFilter
 
 REDRAW_INTERVAL_S = 0.5
@@ -175,9 +175,10 @@ Log.page, Log.page:focus { color: ansi_default; background-tint: ansi_default 0%
         self.action_pane((self._main.pane + by) % len(PANES))
 
     def action_pane(self, number: int) -> None:
-        """Switch to the pane with this number."""
+        """Switch to the pane with this number. The selected job stays when Jobs is enlarged or left."""
+        if {self._main.rows_pane, number} != {OVERVIEW, JOBS}:
+            self._main.table.reset()
         self._main.pane, self._notification = number, ""
-        self._main.table.reset()
         self._main.table.focus()
         self.draw()
 

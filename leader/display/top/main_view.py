@@ -79,12 +79,12 @@ class MainView(Vertical):
 
     @property
     def order(self) -> RowOrder:
-        """The filter and the sort order of the table."""
-        return self._orders[self.rows_pane]
+        """The filter and the sort order of the table. The overview shares them with the pane Jobs."""
+        return self._orders[self.rows_pane or JOBS]
 
     @order.setter
     def order(self, order: RowOrder) -> None:
-        self._orders[self.rows_pane] = order
+        self._orders[self.rows_pane or JOBS] = order
 
     def selected_job(self) -> JobStatusPresenter | None:
         """Return the job under the cursor."""

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from rich.cells import cell_len
@@ -137,6 +138,36 @@ async def test_jobs_scroll_in_their_panel_and_key_5_enlarges_them() -> None:
         await shows(pilot, *PANEL_TITLES, "task-0014", "↑ 8 above")
         await pilot.press("5")
         await shows(pilot, "task-0000", "task-0014")
+
+
+async def test_enlarging_the_jobs_keeps_the_filter_and_the_selected_job() -> None:
+    """So does the way back."""
+    async with top(agent_with_jobs(THREE, 15), (140, 40)) as pilot:
+        await shows(pilot, "task-0014")
+        await pilot.press("/", *"001", "enter", "end")
+        for key in "50":
+            await pilot.press(key)
+            await shows(
+                pilot, f"╭─ {'5 Jobs' if key == '5' else '4 Events'}", "6 of 15 jobs", "╭─ task-0014 "
+            )
+
+
+@pytest.mark.parametrize("cluster_size", [1, 3, 200])
+@pytest.mark.parametrize("job_count", [0, 1, 15, 2000])
+def test_every_size_with_panels_leaves_events_and_two_jobs_below_a_full_header(
+    cluster_size, job_count
+) -> None:
+    """A notification takes one of those two lines."""
+    view = replace(THREE, nodes=THREE.nodes[:1] * cluster_size, instances=THREE.instances[:1])
+    for size in product((80, 119, 120), range(22, 70)):
+        layout = Layout().updated(size, view, job_count)
+        header_rows = min(layout.max_header_rows, max(6, layout.height // 4))
+        for other_rows, job_lines in ((header_rows, 2), (header_rows + 1, 1)):
+            rows = layout.overview_rows(other_rows, job_count or 1)
+            used = other_rows + 4 + layout.cluster_rows + rows.events_above + rows.job + 1
+            assert layout.has_panels
+            assert max(rows.events_above, rows.events_below) >= 3
+            assert layout.height - used - 3 >= min(job_lines, job_count or 1), size
 
 
 @pytest.mark.parametrize("view", [SERVER_DOWN, NO_MAJORITY, VACANT, UNFIT, with_long_names(large(50, 200))])
