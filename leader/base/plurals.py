@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 
 MAX_LISTED_NAMES = 3
+MAX_DETAILED_NAMES = 12
+"""The limit in a detailed report, such as the doctor's."""
 
 
 def format_count(count: int, noun: str) -> str:
@@ -20,10 +22,10 @@ def format_spare_servers(count: int) -> str:
     return f"{count if count > 0 else 'none'} to spare"
 
 
-def list_names(names: Sequence[str]) -> str:
+def list_names(names: Sequence[str], limit: int = MAX_LISTED_NAMES) -> str:
     """Format names as a short list, such as "a, b, c and 2 more"."""
-    more = len(names) - MAX_LISTED_NAMES
-    return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")
+    more = len(names) - limit
+    return ", ".join(names[:limit]) + (f" and {more} more" if more > 0 else "")
 
 
 def names_are(names: Sequence[str]) -> str:

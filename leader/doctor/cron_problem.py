@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from leader.base.immutable import immutable
+from leader.base.plurals import MAX_DETAILED_NAMES, list_names
 from leader.base.shell_parser import TextEdit
 from leader.doctor import FindingSeverity
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
@@ -47,5 +48,5 @@ def apply_edits(line: str, edits: Iterable[TextEdit]) -> str:
 
 def format_line_numbers(lines: list[CrontabLine]) -> str:
     """Return a phrase such as `lines 2, 5`."""
-    numbers = ", ".join(str(line.entry.number) for line in lines)
+    numbers = list_names([str(line.entry.number) for line in lines], MAX_DETAILED_NAMES)
     return f"line {numbers}" if len(lines) == 1 else f"lines {numbers}"
