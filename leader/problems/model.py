@@ -158,7 +158,7 @@ class Problem:
             "remedy": self.own_remedy,
             "variant": self.variant,
             "nodes": self.nodes,
-            "short_name": self.short_name,
+            "short_name": self.job_alias or self.short_name,
         }
         return self.to_json() | {name: value for name, value in extra.items() if value}
 
