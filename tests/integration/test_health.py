@@ -55,15 +55,15 @@ def test_health_is_ok_on_leader_and_follower(cluster: Cluster) -> None:
 
 
 def test_health_is_critical_without_a_majority() -> None:
-    """A node that reaches no server reports the leader as unknown, not as absent."""
+    """A node that reaches no server does not claim that nobody leads."""
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(3)]
     with standalone_node(Settings(nowhere)) as node:
         node.start()
         until(lambda: all(node.problems().values()), "the outage is reported")
         ended = node.query("health")
     assert ended.code == CRITICAL
-    assert only_line(ended).startswith("LEADER CRITICAL - no majority: 0 of 3 Redis servers respond")
-    assert "; who leads default is unknown: this node sees no majority; " in ended.output
+    assert only_line(ended).startswith("LEADER CRITICAL - no majority, so no job can start here; ")
+    assert "nobody leads" not in ended.output
 
 
 def test_missed_run_is_a_warning_even_after_a_later_success(long_lease: Cluster) -> None:
