@@ -170,7 +170,7 @@ def test_every_size_with_panels_leaves_events_and_two_jobs_below_a_full_header(
             assert layout.height - used - 3 >= min(job_lines, job_count or 1), size
 
 
-@pytest.mark.parametrize("view", [SERVER_DOWN, NO_MAJORITY, VACANT, UNFIT, with_long_names(large(50, 200))])
+@pytest.mark.parametrize("view", [THREE, SERVER_DOWN, NO_MAJORITY, VACANT, with_long_names(large(50, 200))])
 async def test_80x24_keeps_all_panels_and_shows_two_problems_and_a_remedy(view) -> None:
     """The further problems are too long for the header, and the jobs scroll."""
     agent = agent_with_jobs(view, 2000)
