@@ -30,7 +30,7 @@ def test_wait_is_shown_on_another_node_and_alerts_once_it_is_slow(cluster):
     cluster.alerts.expect("still waiting for dump after 1m")
     cluster.wait_until("02:00:05")
     cluster.alerts.expect()
-    assert all("upload is slow" in text and "waiting for" not in text for text in screens(follower, "upload"))
+    assert all("is slow on" in text and "waiting for" not in text for text in screens(follower, "upload"))
     cluster.wait_until("02:02")
     cluster.alerts.expect("upload has ended its slow run")
 
