@@ -10,7 +10,7 @@ from leader.base.durations import format_duration
 from leader.base.plurals import format_count, list_names
 from leader.base.sanitize import printable
 from leader.model.faults import FaultText
-from leader.problems.kinds import ProblemKind
+from leader.problems.kinds import STATUS, ProblemKind
 from leader.problems.model import AlertResolution
 from leader.problems.outages import FORECAST_LABELS, Outage
 
@@ -129,7 +129,9 @@ def format_line(notification: Notification) -> str:
     outage = _describe_outage(notification.outage) if notification.outage else ""
     rerun = problem.note if problem.kind == ProblemKind.INTERRUPTED else ""
     notes = "; ".join(filter(None, (problem.location, outage, rerun, problem.detail if is_new else "")))
-    command = f": {problem.command}" if problem.command and is_new else ""
+    # `leader status` would only repeat the advice, and look like a part of a command in it.
+    has_command = problem.command and not (problem.command == STATUS and problem.advice == problem.remedy)
+    command = f": {problem.command}" if has_command and is_new else ""
     return printable(_format_outcome(notification) + (f" ({notes})" if notes else "") + command)
 
 

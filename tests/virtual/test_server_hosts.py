@@ -18,7 +18,9 @@ def test_stopped_server_is_named_by_its_node_everywhere(cluster):
     assert (doctor.count("refuses connections"), doctor.count(fault), doctor.count(remedy)) == (1, 1, 1)
     status, line = leader.request("/health")
     assert (status, line.partition(" | ")[0]) == (503, f"LEADER WARNING - {fault}; {remedy}")
-    cluster.alerts.expect(f"{fault}; {remedy}")
+    (alert,) = cluster.alerts.take()
+    assert alert.text == f"{fault}; {remedy}"
+    assert alert.summary == f"test: the Redis server on {host.name} is down; jobs continue on {leader.name}"
 
 
 @pytest.mark.parametrize("end", ["power_off", "shut_down"])

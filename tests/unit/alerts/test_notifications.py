@@ -117,10 +117,7 @@ async def test_shared_error_omits_the_commands_output(command: str, shared: str)
 def test_resolved_message_omits_the_advice() -> None:
     """The first message has it. The punctuation of the fault does not matter."""
     alert = Alert(Problem("server-down", "r1 (a; b) hangs", note="2 of 3 servers", advice="restart it"), 0)
-    assert (
-        format_line(Notification(alert, True, False))
-        == "r1 (a; b) hangs (2 of 3 servers); restart it: leader status"
-    )
+    assert format_line(Notification(alert, True, False)) == "r1 (a; b) hangs (2 of 3 servers); restart it"
     resolved = replace(alert, resolution=AlertResolution.RECOVERED)
     assert (
         format_line(Notification(resolved, False, True, ending="it is back"))
