@@ -24,61 +24,73 @@ ANY_JOB = r"\b(?:python|php|pg_dump|invoices)\b(?:[@-][\w:/-]*\w)?(?! (?:manage|
 """Matches each form of these jobs' names, but not their commands."""
 
 
-# Each of these happens to C, the leader. It returns the machine whose screens are compared, by default A.
+# Each of these happens to C, the leader. The screens are those of A, unless it returns another machine.
 
 
 def nothing(_machine):
-    pass
+    """Leave the cluster healthy."""
 
 
 def lose_server(machine):
+    """Kill the machine's Redis server."""
     machine.server.kill()
 
 
 def lose_majority(machine):
+    """Kill two of the three servers."""
     for server in machine.cluster.servers[1:]:
         server.kill()
 
 
 def crash(machine):
+    """Cut the power."""
     machine.power_off()
 
 
 def stop_agent(machine):
+    """Stop the agent in an orderly way."""
     machine.stop_agent()
 
 
 def pause(machine):
+    """Pause the node."""
     machine.pause()
 
 
 def stop_cron(machine):
+    """Stop the cron daemon."""
     machine.cron.stop()
 
 
 def remove_crontabs(machine):
+    """Remove all guarded lines."""
     machine.remove_crontab()
     machine.remove_crontab("db")
 
 
 def fill_disk(machine):
+    """Fill the disk of the state directory."""
     machine.is_disk_full = True
 
 
 def fail_health_check(machine):
+    """Restart the agent with a failing health check."""
     move(machine, replace(machine.settings, more=f'{machine.settings.more}\n[fitness]\ncommand = ["false"]'))
 
 
 def change_lease(machine):
+    """Restart the agent with settings that the servers reject."""
     move(machine, replace(machine.settings, lease="15s"))
 
 
 def rename_cluster(machine):
+    """Move the node to another cluster, which only its own screens show."""
     move(machine, renamed(machine.cluster))
     return machine
 
 
 def clone(machine):
+    """Start another machine from this one's disk."""
     launch(machine.cluster, CLONE + DOMAIN, bake_image(machine))
 
 
