@@ -14,5 +14,5 @@ def test_folded_lost_runs_show_short_names_and_link_exact_ones():
         ),
     )
     (folded,) = fold_lost_runs([Problem.from_verdict_json(each.to_verdict_json()) for each in problems])
-    assert folded.message.endswith("in the last hour: dump and crontabs/guest:3")
+    assert folded.message.endswith("in the last hour: dump, crontabs/guest:3")
     assert folded.jobs == ("dump-aaaaaaaaaa", "call-aaaaaaaaaa")
