@@ -203,7 +203,7 @@ async def test_no_route_or_periodic_check_blocks_the_event_loop(
             bodies = {}
             for target in (*targets("GET"), *VARIANTS, LONGEST_RUN_LIST):
                 ((status, bodies[target]),) = await check("GET", target)
-                assert status == 200, target
+                assert status == (503 if target == "/health" else 200), target  # all jobs have problems
             assert len(json.loads(bodies["/v1/status"])["jobs"]) == MAX_JOBS
             assert len(json.loads(bodies["/v1/problems"])["problems"]) >= MAX_JOBS
             assert len(json.loads(bodies["/v1/catch-up"])["missed_runs"]) == MAX_LINES
