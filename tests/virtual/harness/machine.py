@@ -208,6 +208,7 @@ class Machine:
     def write_file(self, name: str | Path, text: str, mode: int = 0o644, mtime_ns: int | None = None) -> None:
         """Replace a file, and give it and its directory the machine's time."""
         path = self.root / name
+        assert path.is_relative_to(self.root), f"{name} is a file of the real machine"
         self._remove_file(path)
         path.write_text(text)
         path.chmod(mode)
