@@ -79,6 +79,7 @@ class SimulatedNodeRegistry(NodeRegistry):
             priorities=self._simulated_priorities,
             features=FEATURES,
             roles={},
+            hosted_server="",
             processes=dict(read(text).processes),
         )
         return SimpleNamespace(entry=entry)
