@@ -25,7 +25,8 @@ REMINDERS_OMITTED = "reminders: leader status"
 def evaluate_health(verdict: Verdict, *, is_terminal: bool = False) -> tuple[NagiosCheckSeverity, str]:
     """Return the overall severity and the line to print for the monitoring system."""
     # A check must give a result. If it has waited in vain, it reports what the agent knows so far.
-    verdict = replace(verdict, is_pending=False)
+    report = replace(verdict.report, problems=tuple(each.for_pager() for each in verdict.report.problems))
+    verdict = replace(verdict, report=report, is_pending=False)
     severity, room = verdict.severity, _room_for_summary(verdict.severity)
     summarize = _healthy_summaries if severity is NagiosCheckSeverity.OK else _problem_summaries
     summary = ""

@@ -154,6 +154,5 @@ def current_message(problem: Problem, now_ms: int) -> str:
         age_ms = parse_duration_ms(found[2]) + max(0, now_ms - problem.at_ms)
         return f"{found[1]}{short_duration(age_ms)}, expected within {found[2]}"
 
-    if problem.kind != ProblemKind.SLOW:
-        return problem.message
-    return re.sub(SLOW_RUN_LIMIT, with_age, problem.message)
+    message = problem.for_screen().message
+    return re.sub(SLOW_RUN_LIMIT, with_age, message) if problem.kind == ProblemKind.SLOW else message

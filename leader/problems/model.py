@@ -110,8 +110,18 @@ class Problem:
 
     @property
     def shown_job(self) -> str:
-        """The job's name in messages, or "" if the problem is not about a job."""
+        """The job's name in the message, or "" if the problem is not about a job."""
         return self.job_alias or self.short_name or self.job
+
+    def for_screen(self) -> "Problem":
+        """Return the problem with the name that the job's row has. Only a pager needs the alias."""
+        if not (self.job_alias and self.short_name):
+            return self
+        return replace(self, fault=self.short_name + self.fault.removeprefix(self.job_alias), job_alias="")
+
+    def for_pager(self) -> "Problem":
+        """Return the problem without the name that its alias hides, so that `for_screen` keeps the alias."""
+        return replace(self, short_name="") if self.job_alias else self
 
     @property
     def exported_job(self) -> str:
@@ -158,7 +168,8 @@ class Problem:
             "remedy": self.own_remedy,
             "variant": self.variant,
             "nodes": self.nodes,
-            "short_name": self.job_alias or self.short_name,
+            "job_alias": self.job_alias,
+            "short_name": self.short_name,
         }
         return self.to_json() | {name: value for name, value in extra.items() if value}
 
@@ -173,6 +184,7 @@ class Problem:
             note=note,
             advice=advice,
             own_remedy=str(document.get("remedy", "")),
+            job_alias=str(document.get("job_alias", "")),
             short_name=str(document.get("short_name", "")),
             variant=str(document.get("variant", problem.variant)),
             nodes=tuple(map(str, document.get("nodes", ()))),
