@@ -98,6 +98,7 @@ RESTATEMENTS = {
     "safeguard-off": Restatement((), _same_safeguard),
     "safeguard-weakened": Restatement((), _same_text),
 }
+EFFECTS_OF_A_MOVE = "node-other-cluster", "node-aside", "agent-leaderless", "agent-unfit"
 
 
 def restates(finding: DoctorFinding, problem: Problem, this_node: str) -> bool:
@@ -106,6 +107,8 @@ def restates(finding: DoctorFinding, problem: Problem, this_node: str) -> bool:
         return True
     if finding.code == "crontab-no-cron":
         return (problem.kind, problem.node) == (ProblemKind.CRON_DOWN, this_node)
+    if (problem.kind, problem.node) == (ProblemKind.MOVED, this_node) and finding.code in EFFECTS_OF_A_MOVE:
+        return True
     rule = RESTATEMENTS.get(finding.code)
     return bool(rule and (not rule.kinds or problem.kind in rule.kinds) and rule.matches(finding, problem))
 

@@ -176,4 +176,5 @@ def test_screens_agree_on_job_names_and_node_states(cluster, story):
         assert set() < job_rows(screen) <= JOBS, screen
     for screen in (small_top, large_top, job_pane, status, jobs, page, *others):
         assert set(re.findall(ANY_JOB, screen)) <= JOBS, screen
+    assert DOMAIN not in re.sub(r"USER@\S+", "", "".join((small_top, large_top, status, jobs, *others)))
     assert any("pg_dump@db:2" in alert.text for alert in cluster.alerts.received)

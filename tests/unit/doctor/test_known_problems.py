@@ -86,3 +86,11 @@ def test_every_restated_code_is_documented() -> None:
     """A misspelt or renamed code would match nothing."""
     manual = (PROJECT / "leader/manual/doctor.md").read_text()
     assert [code for code in RESTATEMENTS if f"`{code}`" not in manual] == []
+
+
+def test_move_of_this_node_absorbs_the_findings_about_its_effects() -> None:
+    """Another node's move does not explain why this one is alone, or why nobody leads."""
+    found = finding("node-other-cluster"), finding("agent-leaderless", "default")
+    moved = Problem(ProblemKind.MOVED, "it has moved", node=verdict_of().view.node)
+    assert "the doctor's words" not in report([moved], *found)
+    assert report([replace(moved, node="another")], *found).count("the doctor's words") == 2
