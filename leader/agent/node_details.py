@@ -36,7 +36,7 @@ def read_node_details(
         (ms_ago, name) for name, ms_ago in candidates.stopped_nodes().items() if name != view.node
     )
     listed = tuple(StoppedNodeView(name, ms_ago) for ms_ago, name in stopped[:MAX_STOPPED_NODES])
-    return NodeDetails(tuple(faults), listed, len(stopped))
+    return NodeDetails(tuple(faults), listed, len(stopped), dict(registry.server_nodes))
 
 
 def _lacks_cron(node: NodeView, cron: NodeCronSnapshot | None) -> bool:

@@ -5,7 +5,7 @@ milliseconds; monotonic times never leave the machine.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from leader.base.immutable import immutable
@@ -248,6 +248,8 @@ class NodeDetails:
     stopped: tuple[StoppedNodeView, ...] = ()
     """The most recent of the `stopped_count` nodes, newest first."""
     stopped_count: int = 0
+    server_nodes: Mapping[str, str] = field(default_factory=dict)
+    """The node on whose machine a Redis server runs, by the server's name."""
 
 
 NO_NODE_DETAILS = NodeDetails()

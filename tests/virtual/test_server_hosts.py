@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.virtual.screens import top_screens
+
 CRONTAB = "0 0 1 1 * root leader once pay -- pay\n"
 
 
@@ -14,6 +16,7 @@ def test_stopped_server_is_named_by_its_node_everywhere(cluster):
     fault, remedy = f"the Redis server on {host.name} refuses connections", f"start Redis on {host.name}"
     assert leader.problems() == [f"{fault}; {remedy}"]
     assert f"- {fault}\n  do: {remedy}\n" in leader.terminal_output("leader status")
+    assert f"the Redis server on {host.name} became unavailable" in top_screens(leader, (80, 24))[0]
     doctor = leader.run("leader doctor").output
     assert (doctor.count("refuses connections"), doctor.count(fault), doctor.count(remedy)) == (1, 1, 1)
     status, line = leader.request("/health")

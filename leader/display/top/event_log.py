@@ -10,6 +10,7 @@ from leader.base.snapshot import (
     LeadershipHistoryView,
     LeadershipPeriodView,
     StallOrClockJumpView,
+    node_details,
 )
 from leader.display.formatting import has_only_default
 from leader.display.short_names import ShortNames
@@ -59,13 +60,14 @@ class EventLog:
     def cluster_events(self, view: ClusterStatusView, names: ShortNames) -> list[Event]:
         """Return the events of the leaders, the nodes and the Redis servers, newest first."""
         has_names, changes = not has_only_default(view.elections), tuple(self.outages.changes)
+        server_nodes = node_details(view).server_nodes
         return self._cluster_events.get(
-            (self._leaderships, self._incidents, changes, names, has_names),
+            (self._leaderships, self._incidents, changes, names, has_names, server_nodes),
             lambda: newest_first(
                 [
                     *leader_events(self._leaderships, names, has_election_names=has_names),
                     *incident_events(self._incidents),
-                    *availability_events(changes, names),
+                    *availability_events(changes, names, server_nodes),
                 ]
             ),
         )

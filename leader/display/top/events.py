@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from leader.base.durations import SECOND_MS
 from leader.base.plurals import list_names
+from leader.base.sanitize import printable
 from leader.base.snapshot import JobView, LeadershipPeriodView, StallOrClockJumpView
 from leader.display.formatting import DEFAULT_ELECTION, cell, whole_duration
 from leader.display.local_time import with_local_times
@@ -17,6 +18,7 @@ from leader.display.top.lines import shorten_name
 from leader.display.top.outages import AvailabilityChange, ChangeKind
 from leader.election.rules.events import LeadershipEndCause
 from leader.model.cluster_state import parse_utc
+from leader.model.server_hosts import ServerHosts
 from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 StreamEvent = Mapping[str, Any]
@@ -159,7 +161,9 @@ def incident_events(incidents: Iterable[StallOrClockJumpView]) -> Iterator[Event
     return (_event(parse_utc(each.at), each.kind, cell(each.sentence, "yellow")) for each in incidents)
 
 
-def availability_events(changes: Iterable[AvailabilityChange], names: ShortNames) -> Iterator[Event]:
+def availability_events(
+    changes: Iterable[AvailabilityChange], names: ShortNames, server_nodes: Mapping[str, str]
+) -> Iterator[Event]:
     """Describe losses and returns. What happened to several nodes or servers at once is one event."""
     groups: list[list[AvailabilityChange]] = []
     for change in sorted(changes):
@@ -174,6 +178,9 @@ def availability_events(changes: Iterable[AvailabilityChange], names: ShortNames
         verb, style = CHANGE_WORDS[kind]
         listed = list_names(sorted(shorten(change.name, MAX_NAME_WIDTH) for change in group))
         text = f"{len(group)} {noun}s {verb}: {listed}" if group[1:] else f"{noun} {listed} {verb}"
+        if kind in SERVER_KINDS and all(change.name in server_nodes for change in group):
+            title = ServerHosts(server_nodes).title(*sorted(change.name for change in group))
+            text = printable(f"{names.in_text(title)} {verb}")
         yield _event(at_ms, kind, StyledText(text, style))
 
 

@@ -87,7 +87,7 @@ async def test_empty_events_pane_says_since_when_it_has_watched() -> None:
     async with top(FakeAgent(replace(HEALTHY, jobs=()))) as pilot:
         await shows(pilot, "web-1")
         await pilot.press("4")
-        await shows(pilot, "none yet", "nodes and servers since 07:52:10")
+        await shows(pilot, "none yet", "watching since 07:52:10")
 
 
 async def test_top_election_details_follow_leadership_changes() -> None:

@@ -201,7 +201,7 @@ def test_narrow_panel_wraps_a_sentence_only_if_it_has_many_lines() -> None:
     high, low = (words_of(event_panel(events, WALL_MS, WALL_MS, (60, rows))) for rows in (8, 4))
     assert high[1:3] == ["│ 07:50:00 web-1 took over, after up to 1m without a │", "│ leader │"]
     assert (low[1].endswith("… │"), low[2].startswith("│ 07:49:00")) == (True, True)
-    assert "nodes and servers since 07:52:10" in low[0]
+    assert "watching since 07:52:10" in low[0]
 
 
 async def test_first_screen_and_pane_list_the_loss_and_return_of_a_server() -> None:
