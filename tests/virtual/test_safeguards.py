@@ -34,7 +34,8 @@ def test_missing_alert_program_is_reported_before_any_alert_needs_it(cluster):
     cluster.wait(seconds=15)
     for machine in cluster.machines:
         assert "by web2: on_trouble command 1 lacks the program notify" in health(machine)
-    assert "WARNING safeguard-off: alert delivery is off" in web2.run("leader doctor").output
+    doctor = web2.run("leader doctor").output
+    assert (doctor.count("lacks the program notify"), "(safeguard-off)" in doctor) == (1, True)
     cluster.wait(minutes=13)
     cluster.alerts.expect("alerts cannot be delivered by web2")
     install_program(web2)
