@@ -230,7 +230,7 @@ async def test_certificate_error_is_reported_whatever_fails_at_another_address(
     [
         (REFUSING, SILENT, "refuses connections"),
         (REFUSING, HOST_DOWN, "refuses connections"),
-        (HOST_DOWN, NO_ROUTE, "EHOSTUNREACH"),
+        (HOST_DOWN, NO_ROUTE, "No route to host"),
         (SILENT, NO_ROUTE, "timeout while connecting"),
     ],
 )
