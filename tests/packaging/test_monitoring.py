@@ -16,7 +16,7 @@ PLUGINS = "/usr/lib/nagios/plugins"
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare", "curl"),
-    pytest.mark.needs("nrpe", f"{PLUGINS}/check_nrpe", f"{PLUGINS}/check_http"),
+    pytest.mark.needs("nrpe", "/usr/lib/nagios/plugins/check_nrpe", "/usr/lib/nagios/plugins/check_http"),
     pytest.mark.timeout(300),
     pytest.mark.xdist_group("packages-monitoring"),
 ]
