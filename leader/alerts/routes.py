@@ -37,8 +37,13 @@ class AlertRoutes:
     def register(self, routes: FeatureRoutes) -> None:
         """Register the routes."""
         routes.get("/v1/problems", self._problems)
-        routes.get("/v1/drift", lambda _request: json_response(200, self._service().drift()))
+        routes.get("/v1/drift", self._drift)
         routes.post("/v1/test-alert", self._test_alert, reason="sends a message")
+
+    def _drift(self, _request: HttpRequest) -> HttpResponse:
+        return json_response(
+            200, {"problems": [each.to_verdict_json() for each in self._service().drift().problems]}
+        )
 
     def _problems(self, request: HttpRequest) -> HttpResponse:
         """Respond with the cluster's current problems, such as failed jobs.

@@ -82,6 +82,11 @@ RESTATEMENTS = {
     "node-minority": Restatement((ProblemKind.NO_MAJORITY,), _always),
     "node-gone": Restatement((*_LOST_NODES, ProblemKind.NO_MAJORITY), _explains_absence),
     "node-aside": Restatement(_LOST_NODES, _same_node),
+    **{
+        f"node-other-{what}": Restatement((ProblemKind.BARRED,), _same_node, is_more_exact=True)
+        for what in ("list", "server", "generation")
+    },
+    "instance-other-configuration": Restatement((ProblemKind.BARRED,), _always, is_more_exact=True),
     "node-twin": Restatement((ProblemKind.NODE_TWIN,), _same_node),
     "node-step": Restatement((ProblemKind.QUORUM_CHANGE,), _always),
     "node-time-zones": Restatement((ProblemKind.DRIFT,), _is_about_time_zones, is_more_exact=True),
@@ -107,6 +112,8 @@ def restates(finding: DoctorFinding, problem: Problem, this_node: str) -> bool:
         return True
     if finding.code == "crontab-no-cron":
         return (problem.kind, problem.node) == (ProblemKind.CRON_DOWN, this_node)
+    if finding.code == "instance-other-configuration" and problem.node != this_node:
+        return False  # it compares the server with this node's file
     if (problem.kind, problem.node) == (ProblemKind.MOVED, this_node) and finding.code in EFFECTS_OF_A_MOVE:
         return True
     rule = RESTATEMENTS.get(finding.code)

@@ -218,6 +218,7 @@ def _servers(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator
             f"node {entry.node} uses Redis servers that this node does not list: {', '.join(unlisted)}",
             "two lists may have two majorities, and so two leaders; agents refuse to vote with both",
             f"make quorum.instances the same on {entry.node} and here, in any order",
+            subject=entry.node,
         )
     for address, process in entry.processes.items():
         own = facts.processes.get(address, "")
@@ -229,6 +230,7 @@ def _servers(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) -> Iterator
                 "each counts the vote of its own server, so both may get a majority",
                 f"compare what the address means on {entry.node} and here (DNS, /etc/hosts, localhost, a "
                 "proxy), and write one that means the same server everywhere",
+                subject=entry.node,
             )
 
 
@@ -255,6 +257,7 @@ def _other_generation(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) ->
         f"{summary}{facts.generation}",
         "two steps of a change need not share a Redis server, so both could have a leader",
         f"{remedy}; if the file of {ahead} was edited by mistake, restore it and reload instead",
+        subject=entry.node,
     )
 
 

@@ -101,3 +101,30 @@ def test_parent_with_the_listed_name_of_an_is_leader_line_gets_a_warning(cluster
     (name,) = (job["job"] for job in node.get("/v1/job-status")["jobs"])
     node.write_crontab(f"{parent}0 4 * * * root leader once upload --needs {name} -- upload\n")
     assert f"needs {name}, whose guard is-leader records no exit code" in node.run("leader doctor").output
+
+
+def test_time_zone_difference_is_reported_once_before_it_becomes_a_problem(cluster):
+    """The doctor's comparison of the zones and the agent's comparison of the lines both find it."""
+    cluster.start("0 9 * * * root leader is-leader && pay\n", TWO_NODES)
+    for machine, zone in zip(cluster.machines, ("Etc/UTC", "Asia/Tokyo"), strict=True):
+        (machine.root / "etc/localtime").symlink_to(f"/usr/share/zoneinfo/{zone}")
+    cluster.wait(seconds=20)
+    web1 = cluster.machines[0]
+    assert len(web1.get("/v1/drift")["problems"]) == 1
+    assert web1.run("leader doctor").output.count("time zones differ") == 1
+
+
+def test_rejection_is_replaced_by_the_findings_that_explain_it(cluster):
+    """One node lists another database on a server. Both nodes' doctors name that difference."""
+    cluster.start(names=TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    follower.stop_agent()
+    (follower.state / "origin.json").unlink()
+    urls = [*cluster.settings.urls[:2], cluster.servers[2].url_of_database(5)]
+    follower.configure(replace(cluster.settings, urls=urls))
+    follower.start_agent()
+    cluster.wait(seconds=30)
+    for machine in (leader, follower):
+        assert f"{follower} cannot become leader" in "".join(machine.problems())
+        output = machine.run("leader doctor").output
+        assert ("node-other-list" in output, f"- {follower} cannot become" in output) == (True, False), output
