@@ -57,7 +57,13 @@ MEASUREMENTS = 3
 """A busy sibling of the CPU core can inflate one measurement, but not make it too low."""
 PERIODIC_TASKS = ("alerts", "notification", "catch_up", "run_log")
 JOB = job_name(7)
-VARIANTS = (f"/?job={JOB}", "/v1/problems?refresh", "/v1/safeguards?if-paused")
+VARIANTS = (
+    f"/?job={JOB}",
+    "/v1/problems?refresh",
+    "/v1/safeguards?if-paused",
+    "/v1/job-status?node-groups",
+    "/v1/inventory?brief",
+)
 LONGEST_RUN_LIST = "/v1/runs?limit=0"
 RUN_ID = f"{MANUAL_NONCE_PREFIX}1"
 OUTPUT_REQUESTS = {
