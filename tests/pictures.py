@@ -32,18 +32,32 @@ from tests.support.ports import free_port
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
 WIDTH, PAGE_WIDTH_PX = 106, 1120
-TOP_SIZE = (100, 24)
+TOP_SIZE = (120, 31)
 CRONTAB = """\
 SHELL=/usr/bin/leader-once
-* * * * *    root  LEADER_JOB=send-mail LEADER_OVERLAP=skip sleep 2
-* * * * *    root  LEADER_JOB=sync-orders LEADER_OVERLAP=skip sleep 7
-*/2 * * * *  root  LEADER_JOB=report LEADER_CATCH_UP=1h sleep 4
+* * * * *    root  LEADER_JOB=send-mail LEADER_OVERLAP=skip mailer --flush
+*/2 * * * *  root  LEADER_JOB=report LEADER_CATCH_UP=1h make-report --pdf
 """
-IS_LEADER_CRONTAB = "* * * * *  root  leader is-leader && /usr/local/bin/refresh-cache\n"
+IS_LEADER_CRONTAB = """\
+* * * * *    root  leader is-leader && refresh-cache
+* * * * *    root  leader is-leader && python manage.py sync_orders
+15 3 * * *   root  leader is-leader && python manage.py clearsessions
+*/2 * * * *  root  leader is-leader && pg_dump shop | gzip | upload
+"""
 FAILING_CRONTAB = """\
 SHELL=/usr/bin/leader-once
-{minute} {hour} * * *  root  LEADER_JOB=backup sleep 3; echo no space left; exit 2
+{minute} {hour} * * *  root  LEADER_JOB=backup upload-dumps
 """
+PROGRAMS = {
+    "mailer": "sleep 2",
+    "make-report": "sleep 4",
+    "refresh-cache": "sleep 0.4",
+    "python": "sleep 7",
+    "pg_dump": "sleep 12",
+    "upload": "cat > /dev/null",
+    "upload-dumps": "sleep 3; echo no space left; exit 2",
+}
+"""The scripts that the crontabs call. They exist only in the nodes' namespaces."""
 ALERTS = """\
 [jobs]
 keep_output = true
@@ -93,6 +107,9 @@ class ScreenshotCluster(CronCluster):
         alerts = ALERTS.format(file=self.directory / "alerts")
         for name, port in ports.items():
             node = self.add(name, replace(self.settings, more=f'{alerts}[api]\nlisten = "127.0.0.1:{port}"'))
+            for program, script in PROGRAMS.items():
+                (file := node.machine.directory / "bin" / program).write_text(f"#!/bin/sh\n{script}\n")
+                file.chmod(0o755)
             node.write_crontab(CRONTAB)
             node.write_crontab(IS_LEADER_CRONTAB, "app")
             node.write_crontab(LAUNCHER, "leader-catch-up")
