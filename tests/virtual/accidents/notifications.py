@@ -22,7 +22,7 @@ JOB_RECOVERY = re.compile(
     r"|was \w+ by an operator|was not \w+ after all|is no longer"
 )
 SLOW_RUN = re.compile(r"is slow on|has ended its slow run")
-SERVER_ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+")
+SERVER_NAME = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+|(?<=the Redis server on )web\d")
 NODES = r"(?P<nodes>web\d(?:, web\d)*)"
 ALARMS = {
     f"cron is not running on {NODES}": Fault.CRON,
@@ -39,7 +39,8 @@ ALARMS = {
     f"alerts cannot be delivered by {NODES}": Fault.ALERT_COMMAND,
     f"{NODES} reports: (?:no majority|this node cannot sync)": Fault.NO_MAJORITY,
     f"{NODES} (?:is|are) down, and ": Fault.AGENT,
-    "^Redis server ": Fault.SERVER,
+    f"{NODES} and its Redis server are down": Fault.AGENT,
+    "^(?:Redis server|the Redis server on) ": Fault.SERVER,
     "nobody leads": Fault.NO_CANDIDATE,
     "no node can take over": Fault.NO_SPARE,
 }
@@ -153,7 +154,7 @@ def _have_common_subject(alarm: str, fault: str) -> bool:
 
     The lists need not be equal: one alarm can cover several nodes, and its recovery names the last of them.
     """
-    first, second = (read_alarm(text)[1].union(SERVER_ADDRESS.findall(text)) for text in (alarm, fault))
+    first, second = (read_alarm(text)[1].union(SERVER_NAME.findall(text)) for text in (alarm, fault))
     return first == second or bool(first & second)
 
 
