@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.base.plurals import names_are
+from leader.base.plurals import list_names, names_are
 from leader.base.snapshot import NodeView, RedisServerView
 from leader.model.cluster_state import ClusterState
 from leader.model.server_hosts import START_UNIT, ServerFault, ServerLauncher
@@ -58,6 +58,8 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
         remedy = f"start the machine {host or nodes[0]}, or check its network"
     elif fault.is_stopped and host in nodes and state.server_hosts.launcher is ServerLauncher.SYSTEMD:
         remedy = f"run on {host}: {START_UNIT} leader"
+    elif others := [node for node in nodes if node != host]:
+        remedy = "; ".join(filter(None, (remedy, f"check {list_names(others)}")))
     return Problem(
         ProblemKind.SERVER_DOWN,
         text,

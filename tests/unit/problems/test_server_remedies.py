@@ -88,7 +88,9 @@ def test_silent_server_of_a_live_node_does_not_blame_the_machine() -> None:
     state = with_faults(SYSTEMD, c="silent")
     remedy = "check the network to c, and run there: systemctl status leader-redis"
     assert first_problem(state) == ("the Redis server on c did not answer within 1000 ms", remedy)
-    assert first_problem(replace(state, alive={"a", "c"}, last_seen_ms_ago={"b": 0}))[1] == remedy
+    assert (
+        first_problem(replace(state, alive={"a", "c"}, last_seen_ms_ago={"b": 0}))[1] == f"{remedy}; check b"
+    )
 
 
 @pytest.mark.parametrize(
