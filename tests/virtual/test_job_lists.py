@@ -100,3 +100,15 @@ def test_arguments_reach_neither_the_page_nor_an_alert_nor_redis(cluster):
         assert [place for place, text in public.items() if argument in text] == []
         assert not is_in_redis(cluster, argument)
     assert f"charge --card {SECRET}" in node.terminal_output("leader jobs")
+
+
+def test_list_that_scrolls_ends_with_the_jobs_that_have_a_problem(cluster):
+    """A list that fits the terminal does not repeat them."""
+    cluster.start(
+        "".join(f"* * * * * root leader once {job} -- {job}\n" for job in ("a", "b", "pay")), ["web1"]
+    )
+    cluster.job("pay").exit_code = 1
+    cluster.wait_until("01:56:20")
+    low, high = (cluster.leader().terminal_output(f"LINES={lines} leader jobs") for lines in (3, 4))
+    assert low.endswith("\n3 jobs, 1 with a problem: pay\n")
+    assert "with a problem" not in high

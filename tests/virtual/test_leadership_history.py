@@ -162,3 +162,14 @@ def test_history_rejects_unknown_election_and_invalid_limit(cluster):
     }.items():
         refused = cluster.leader().run(f"leader history {arguments}")
         assert (refused.result, refused.stderr.getvalue()) == (2, f"leader: {error}\n")
+
+
+def test_terminal_counts_the_leaderships_beyond_the_limit(cluster):
+    """A pipe gets only the table."""
+    cluster.start()
+    cluster.leader().output_of("leader step-down")
+    cluster.wait(seconds=15)
+    node = cluster.leader()
+    assert node.terminal_output("leader history --limit 1").endswith("and 1 more: --limit 0 shows all\n")
+    assert "more" not in node.terminal_output("leader history --limit 2")
+    assert "more" not in node.output_of("leader history --limit 1")
