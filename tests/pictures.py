@@ -5,9 +5,10 @@ Chromium. Each node has its own cron daemon and crontabs, in private namespaces.
 output as SVG, and its remote font is removed.
 """
 
-import asyncio
 import io
 import re
+import shlex
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -25,7 +26,7 @@ from tests.e2e.terminal import on_terminal
 from tests.pictures_page import page_as_svg
 from tests.support.agents import PROJECT, Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import browser
-from tests.support.cron_cluster import MINUTE_S, CronCluster
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.node import CLUSTER, Node
 from tests.support.polling import eventually, until
 from tests.support.ports import free_port
@@ -156,9 +157,17 @@ def draw_status(node: Node, alert: str) -> str:
     return picture(Group(status, "", heading, Text(summary, "bold"), Text(text)), "leader status")
 
 
-async def draw_top(node: Node) -> str:
-    """Capture the screen of `leader top` as SVG."""
-    app = TopApp(DashboardSocketClient(str(node.socket), 1.0), clock.now_ns)
+def draw_top(node: CronNode) -> str:
+    """Capture the screen of `leader top` as SVG. Only a process on the node can read its commands."""
+    code = "import asyncio, tests.pictures as it; print(asyncio.run(it.capture_top()), end='')"
+    drawn = node.shell(f"cd {PROJECT} && {shlex.join([sys.executable, '-c', code])}")
+    assert drawn.code == 0, drawn.stderr
+    return drawn.output
+
+
+async def capture_top() -> str:
+    """Run `leader top` against the default socket, and return its screen."""
+    app = TopApp(DashboardSocketClient("/run/leader/leader.sock", 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
         await eventually(lambda: app.state.history.leaderships and app.state.safeguards)
         await pilot.pause()
@@ -170,7 +179,7 @@ def main() -> None:
     ports = {f"web{number}": free_port() for number in (1, 2, 3)}
     with cluster_with_history(ports) as cluster:
         leader = cluster.wait_for_leader()
-        (PICTURES / "top.svg").write_text(asyncio.run(draw_top(leader)))
+        (PICTURES / "top.svg").write_text(draw_top(leader))
         with browser() as page:
             url = f"http://127.0.0.1:{ports[leader.name]}/"
             (PICTURES / "page.svg").write_text(page_as_svg(page, url, PAGE_WIDTH_PX))
