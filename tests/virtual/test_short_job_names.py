@@ -117,6 +117,9 @@ def test_each_command_accepts_and_confirms_the_short_name(cluster):
     assert json.loads(node.output_of(f"leader jobs --json {short}"))["job"] == exact("app sync")
     runs = json.loads(node.output_of(f"leader job runs --json {short}"))["runs"]
     assert [run["job"] for run in runs] == [exact("app sync")] * 3
+    on_terminal, piped = node.terminal_output("leader job runs"), node.output_of("leader job runs")
+    assert (short in on_terminal, exact("app sync") in on_terminal) == (True, False)
+    assert (short in piped, exact("app sync") in piped) == (False, True)
     assert node.request(f"/?job={short}")[0] == 200
     assert f"the output of {short} so far is deleted" in node.output_of(f"leader job logs --delete {short}")
 
