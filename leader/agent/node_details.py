@@ -30,8 +30,8 @@ def read_node_details(
             states.append(CronReadiness.NO_DAEMON)
         cron_fault = max(states, key=attrgetter("severity")).value if states else ""
         source = entry.source if entry.source in live else ""
-        if cron_fault or entry.disk_fault or source:
-            faults.append(NodeFaultView(name, cron_fault, entry.disk_fault, source))
+        if cron_fault or entry.disk_fault or source or entry.rivals:
+            faults.append(NodeFaultView(name, cron_fault, entry.disk_fault, source, entry.rivals))
     stopped = sorted(
         (ms_ago, name) for name, ms_ago in candidates.stopped_nodes().items() if name != view.node
     )

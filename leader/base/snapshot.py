@@ -230,6 +230,8 @@ class NodeFaultView:
     """What is wrong with the disk of its state directory, such as "is full"."""
     source: str = ""
     """The live node of which it is a copy."""
+    rivals: tuple[str, ...] = ()
+    """If it has moved, the nodes of its former cluster for which it stands aside."""
 
 
 @immutable

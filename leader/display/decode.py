@@ -57,6 +57,7 @@ FIELD_DECODERS: dict[type, dict[str, FieldDecoder]] = {
     DetailedStatusView: STATUS_DECODERS
     | {"node_details": lambda value: _decode_dataclass(NodeDetails, value)},
     NodeDetails: {"faults": _tuple_of(NodeFaultView), "stopped": _tuple_of(StoppedNodeView)},
+    NodeFaultView: {"rivals": tuple},
     ElectionView: {"role": ElectionRole, "votes": _tuple_of(ServerLeaseView)},
     LeadershipHistoryView: {
         "leaderships": _tuple_of(LeadershipPeriodView),

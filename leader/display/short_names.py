@@ -40,6 +40,7 @@ class ShortNames:
         nodes = {view.node, *other_nodes, *(election.leader for election in view.elections)}
         nodes.update(node.name for node in view.nodes)
         nodes.update(node.name for node in node_details(view).stopped)
+        nodes.update(rival for node in node_details(view).faults for rival in node.rivals)
         return _cached_names(frozenset(nodes), tuple(server.name for server in view.instances))
 
     def node(self, name: str, width: int | None = None) -> str:
