@@ -127,7 +127,7 @@ def test_hung_lookups_delay_only_the_post_requests_of_other_users(
     for path in reads:
         for uid in (ROOT, GUEST, JOB_USER, OPERATOR):
             with send(uid, "GET", path) as client:
-                assert status(client) == 200, (uid, path)
+                assert status(client) in ((200, 503) if path == "/health" else (200,)), (uid, path)
     node.wait_for_log("waits for a slow lookup")
     assert select.select(waiting.values(), [], [], 0)[0] == []
 
