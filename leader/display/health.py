@@ -89,6 +89,10 @@ def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
     texts = [each.terminal_text(view) if is_terminal else each.text for each in messages]
     shorten = ShortNames.of(view).in_text
     advised = [_with_advice(message, text) for message, text in zip(messages, texts, strict=True)]
+    if len(messages[0].details) == 1:  # the fault of the only server matters more than its remedy
+        cause = f"{texts[0]}: {messages[0].details[0]}"
+        yield [_with_advice(messages[0], cause), *advised[1:], reminders]
+        texts[0] = advised[0] = cause
     if not is_terminal:
         yield [*advised, reminders]
     texts, advised = list(map(shorten, texts)), list(map(shorten, advised))

@@ -40,7 +40,7 @@ def test_printed_remedy_elects_a_leader_within_two_leases_and_keeps_the_history(
         group.environment["LEADER_QUORUM"] = copy.urls[0]
         new = [group.add(), group.add()]
         alerts = until(lambda: "\n".join(group.lines("alerts")), "an alert arrives", 420, poll_s=1)
-        texts = [alerts, new[0].agent_log, new[0].run("health").stdout, new[1].run("doctor", "--json").stdout]
+        texts = [alerts, new[0].agent_log, new[0].run("status").stdout, new[1].run("doctor", "--json").stdout]
         (command,) = {REMEDY.search(text)[1] for text in texts}
         assert not [text for text in texts if "--ssh" in text]
         assert [each for each in group.running if each.leads()] == [old]

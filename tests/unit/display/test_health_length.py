@@ -73,3 +73,14 @@ def test_healthy_line_keeps_its_reminder_beside_many_long_names() -> None:
 def test_error_of_the_command_is_cut_too() -> None:
     """It has no performance data."""
     assert len(format_plugin_output(NagiosCheckSeverity.UNKNOWN, "x" * 500)) <= 200
+
+
+@pytest.mark.parametrize("is_terminal", [False, True])
+@pytest.mark.parametrize(("advice", "has_advice"), [("promote it", True), ("promote it " * 15, False)])
+def test_fault_of_the_only_server_is_kept_before_its_remedy(advice, has_advice, is_terminal) -> None:
+    """With one managed Redis, "no majority" alone would hide the cause."""
+    outage = Problem(ProblemKind.NO_MAJORITY, f"no majority {'x' * 150}", own_remedy=advice)
+    server = Problem(ProblemKind.SERVER_DOWN, "Redis server db is a replica", advice=advice, subject="db")
+    text = text_of(with_problems(outage, server), is_terminal=is_terminal)
+    assert "no job can start here: Redis server db is a replica" in text
+    assert ("promote it" in text) == has_advice
