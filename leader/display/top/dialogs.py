@@ -52,7 +52,8 @@ def resume_prompt(view: ClusterStatusView) -> str:
 
 def job_prompt(job: JobStatusPresenter, action: str) -> str:
     """Return the confirmation prompt for running, disabling, enabling or clearing a job."""
-    name = f"{job.displayed_name} ({job.command})" if job.command else job.displayed_name
+    # A chosen name identifies the job, so its command, which may hold a secret, is left out.
+    name = f"{job.short_name} ({job.command})" if job.short_name and job.command else job.displayed_name
     prompts = {
         "run": f"Run {name} now on this node? Its output replaces this screen until it ends.",
         "disable": f"Disable {name}? All nodes skip its scheduled runs until it is enabled.",
