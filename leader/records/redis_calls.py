@@ -9,7 +9,7 @@ from leader.base import clock
 from leader.base.capacity import MAX_SHARED_RECORDS
 from leader.base.validators import require_list, require_strings
 from leader.records.model import MAX_KEY_CHARS, STAMP_DIGITS, SharedRecord, SharedRecordRequest
-from leader.redis_client.client import RedisServerClient
+from leader.redis_client.client import RedisServerClient, ReplyLimitError
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.paging import AdaptivePageSize
 from leader.redis_client.script import LuaScript
@@ -92,7 +92,7 @@ class _StampScan:
         self._stamp_chars = max(STAMP_DIGITS, 2 * chars // len(fields)) if fields else self._stamp_chars
         self._scanned_chars += max(chars, MAX_KEY_CHARS)  # an empty page counts too
         if self._scanned_chars > MAX_SCANNED_CHARS:
-            raise ValueError("too many shared records")
+            raise ReplyLimitError("too many shared records")
         self._cursor = cursor
         return cursor == "0"
 
