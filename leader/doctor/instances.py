@@ -132,10 +132,11 @@ def check_instances(quorum: QuorumProbeResults, wall_ms: int) -> list[DoctorFind
 
     `wall_ms` is the current Unix time, which is used to check for expiring TLS certificates.
     """
-    findings: list[DoctorFinding] = []
+    findings = list(_configurations(quorum))
     for probe in quorum.probes:
-        findings += [*_vote(probe, quorum), *_configuration(probe, quorum), *_speed(probe, quorum)]
         findings += [
+            *_vote(probe, quorum),
+            *_speed(probe, quorum),
             *_version(probe, quorum),
             *_memory(probe, quorum),
             *_persistence(probe, quorum),
@@ -175,9 +176,21 @@ def _quorum_impact(quorum: QuorumProbeResults) -> str:
     return f"{counted}: " + (f"{spare} to spare" if spare else "if one more fails, nobody can lead")
 
 
-def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
-    stored, own = probe.configuration, quorum.configuration
-    if stored is None or stored == own or stored.is_adjacent_to(own):
+def _configurations(quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
+    """Report each conflicting configuration once. Usually all servers store the same one."""
+    by_configuration: dict[QuorumCompatibilityKey, list[RedisProbeResult]] = {}
+    for probe in quorum.probes:
+        if probe.configuration is not None:
+            by_configuration.setdefault(probe.configuration, []).append(probe)
+    for stored, probes in by_configuration.items():
+        yield from _configuration(stored, probes, quorum)
+
+
+def _configuration(
+    stored: QuorumCompatibilityKey, probes: Sequence[RedisProbeResult], quorum: QuorumProbeResults
+) -> Iterator[DoctorFinding]:
+    own = quorum.configuration
+    if stored == own or stored.is_adjacent_to(own):
         return
     if quorum.is_misspelt and replace(stored, fingerprint=own.fingerprint) == own:
         return
@@ -201,11 +214,12 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
             f"{format_duration(stored.lease_ms)}) and reload; "
             "change it with `leader quorum --set` or `--lease`"
         )
+    servers = quorum.hosts.title(*(probe.name for probe in probes))
     yield DoctorFinding(
         FindingSeverity.CRITICAL,
         "instance-other-configuration",
-        f"{quorum.hosts.title(probe.name)} stores a different configuration from this node's, "
-        f"written by node {probe.configured_by}: {summary}",
+        f"{servers} {'stores' if len(probes) == 1 else 'store'} a different configuration from this node's, "
+        f"written by node {probes[0].configured_by}: {summary}",
         "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
         remedy,
     )

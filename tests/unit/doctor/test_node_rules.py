@@ -93,6 +93,21 @@ def test_mistyped_host_suppresses_instance_fingerprint_findings() -> None:
     ]
 
 
+def test_configuration_on_several_servers_is_reported_once() -> None:
+    """A server that stores yet another one has its own finding."""
+    own = quorum_of(healthy_probe("r1")).configuration
+    leases = {"r1": 5000, "r2": 7000, "r3": 5000}
+    probes = [
+        healthy_probe(name, configuration=replace(own, lease_ms=lease_ms), configured_by="web1")
+        for name, lease_ms in leases.items()
+    ]
+    differs = "a different configuration from this node's, written by node web1: the lease is"
+    assert [finding.what for finding in examine_instances(quorum_of(*probes), NOW_MS)] == [
+        f"Redis servers r1, r3 store {differs} 5s there and 10s here",
+        f"Redis server r2 stores {differs} 7s there and 10s here",
+    ]
+
+
 @pytest.mark.parametrize(
     ("own", "other", "is_reported"),
     [
