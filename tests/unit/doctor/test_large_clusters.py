@@ -1,9 +1,13 @@
 """The doctor's lists stay short, and its memory small, with hundreds of nodes and thousands of lines."""
 
+import re
 from types import SimpleNamespace
+
+import pytest
 
 from leader.cli import doctor
 from leader.config.load import from_document
+from leader.display.table import format_plain
 from leader.doctor import DoctorFinding, FindingLine, FindingSeverity
 from leader.doctor.cron_problem import format_line_numbers
 from leader.doctor.probe import RedisProbeResult
@@ -36,6 +40,24 @@ def test_terminal_lists_the_first_lines_of_a_repeated_finding() -> None:
     lines = (FindingLine("app", number, "fault") for number in range(1, 2001))
     found = [DoctorFinding(FindingSeverity.WARNING, "crontab-x", "what", "why", "do", line) for line in lines]
     assert any(FIRST_LINES in part.text for part in doctor.format_report(found, [], is_terminal=True))
+
+
+@pytest.mark.parametrize(
+    ("count", "is_terminal", "shown", "omitted"),
+    [(12, True, 12, []), (13, True, 12, ["1"]), (2000, True, 12, ["1988"]), (2000, False, 2000, [])],
+)
+def test_terminal_shows_the_first_corrections_of_a_repeated_finding(
+    count, is_terminal, shown, omitted
+) -> None:
+    """Each line has a correction of its own, so that 2,000 of them would push the verdict off the screen."""
+    lines = (FindingLine("app", number, "fault") for number in range(1, count + 1))
+    found = [
+        DoctorFinding(FindingSeverity.WARNING, "crontab-x", "what", "why", f"fix {line.number}", line)
+        for line in lines
+    ]
+    text = format_plain(*doctor.format_report(found, [], is_terminal=is_terminal))
+    assert re.findall(r"do:  fix (\d+)", text) == [str(number) for number in range(1, shown + 1)]
+    assert re.findall(r"and (\d+) more; a pipe", text) == omitted
 
 
 def test_entry_of_a_node_is_decoded_once_for_all_servers() -> None:
