@@ -19,7 +19,7 @@ from tests.e2e.released import shared_release
 from tests.e2e.terminal import Terminal, on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.integration.long_leases import long_lease_cluster
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
 from tests.support.job_api import run_job
 from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job
@@ -91,7 +91,7 @@ def cluster() -> Iterator[Cluster]:
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab") as cluster,
+        Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum) as cluster,
     ):
         yield cluster
 
@@ -129,13 +129,27 @@ def test_top_follows_failover_agent_restart_and_resize(cluster: Cluster) -> None
         screen.press("1")
         screen.shows("1 Elections", "THIS NODE IS")
         screen.press("0")
-        screen.shows("3 of 3, 2 needed", f"{other.name} took over", f"{leader.name} stopped leading")
+        # The third vote may arrive after the take-over, and no event announces it.
+        screen.shows("of 3, 2 needed", f"{other.name} took over", f"{leader.name} stopped leading")
         other.kill()
         screen.shows(OFFLINE_MESSAGE, "default")
         other.start()
         until(lambda: OFFLINE_MESSAGE not in screen.text() and "default" in screen.text(), "top reconnects")
         screen.press("C-c")
         screen.shows("ended with 0")
+
+
+def test_top_shows_a_vote_that_arrives_after_the_take_over(cluster: Cluster) -> None:
+    """The dead leader's last renewal reached one server late, so that its record there expires later (R1)."""
+    leader = cluster.settle()
+    (other,) = cluster.others(leader)
+    with top_of(other, cluster.directory) as screen:
+        screen.tmux("resize-window", "-x", "120", "-y", "40")
+        screen.shows(f"{leader.name} has led for", "3 of 3, 2 needed")
+        leader.kill()
+        until(lambda: other.votes()[2]["standing_ms"] > 1000, "the record has not been renewed for a while")
+        cluster.quorum.execute(2, "HINCRBY", f"leader:{CLUSTER}:election:default", "sequence", "1")
+        screen.shows(f"{other.name} has led for", "3 of 3, 2 needed")
 
 
 def test_no_color_disables_colours_but_keeps_cursor_visible(cluster: Cluster) -> None:
