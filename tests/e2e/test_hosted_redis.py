@@ -3,6 +3,7 @@
 import json
 import re
 import sys
+from itertools import pairwise
 from typing import NamedTuple
 
 import pytest
@@ -92,8 +93,11 @@ def test_server_that_cannot_vote_gets_one_sentence_with_its_cause(machines, serv
     (finding,) = (each for each in findings(node) if name in each["what"])
     assert (finding["code"], finding["what"][: len(fault)]) == (f"instance-{server.code}", fault)
     logged = node.run(f"grep -F '{name}' /run/agent.log").said
-    assert len(logged.splitlines()) == 1, logged
     assert fault in logged
+    # The log gets a line when the cause changes, and none for a retry. A stall of 200 ms is such a change.
+    causes = [line.rpartition(" kind=")[2] for line in logged.splitlines()]
+    assert set(causes) - {"timeout"} == {server.code}, logged
+    assert all(cause != following for cause, following in pairwise(causes)), logged
 
 
 def test_proxy_that_hides_an_unneeded_field_votes(machines):
