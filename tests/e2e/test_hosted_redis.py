@@ -98,6 +98,7 @@ def test_server_that_cannot_vote_gets_one_sentence_with_its_cause(machines, serv
     causes = [line.rpartition(" kind=")[2] for line in logged.splitlines()]
     assert set(causes) - {"timeout"} == {server.code}, logged
     assert all(cause != following for cause, following in pairwise(causes)), logged
+    assert causes.count("timeout") <= 1, logged  # more would be a cause that keeps alternating
 
 
 def test_proxy_that_hides_an_unneeded_field_votes(machines):
