@@ -5,11 +5,12 @@ On timeout the whole group is terminated.
 
 import asyncio
 import contextlib
-import errno
 import os
 import signal
+import subprocess
 from collections.abc import Mapping, Sequence
 
+from leader.base.child_process import ChildProcess
 from leader.base.immutable import immutable
 from leader.base.open_file_limit import with_original_limit
 from leader.base.sanitize import printable
@@ -61,18 +62,12 @@ async def run(
     """
     with contextlib.ExitStack() as stack:
         output = stack.enter_context(contextlib.closing(_OutputTail())) if contained else None
-        try:
-            process = await asyncio.create_subprocess_exec(
-                *(_KILL_WITH_PARENT if contained else ()),
-                *with_original_limit(list(map(_encodable, command))),
-                stdin=asyncio.subprocess.PIPE if contained else asyncio.subprocess.DEVNULL,
-                stdout=output.descriptor if output else None,
-                stderr=output.descriptor if output else None,
-                env=_own_environment() | {name: _encodable(text) for name, text in environment.items()},
-                process_group=0,
-            )
-        except RuntimeError as error:  # no thread could be started to wait for the child
-            raise BlockingIOError(errno.EAGAIN, "no thread can be started") from error
+        process = ChildProcess(
+            [*(_KILL_WITH_PARENT if contained else ()), *with_original_limit(list(map(_encodable, command)))],
+            stdin=subprocess.PIPE if contained else subprocess.DEVNULL,
+            output=output.descriptor if output else None,
+            environment=_own_environment() | {name: _encodable(text) for name, text in environment.items()},
+        )
         code: int | None = None
         try:
             async with asyncio.timeout(timeout_s):
@@ -102,7 +97,7 @@ def _encodable(text: str) -> str:
     return text
 
 
-async def _terminate_group(process: asyncio.subprocess.Process) -> None:
+async def _terminate_group(process: ChildProcess) -> None:
     """Terminate a process group with SIGTERM, then SIGKILL."""
     for number in (signal.SIGTERM, signal.SIGKILL):
         try:
@@ -114,7 +109,7 @@ async def _terminate_group(process: asyncio.subprocess.Process) -> None:
                 await process.wait()
 
 
-async def _kill_group(process: asyncio.subprocess.Process) -> None:
+async def _kill_group(process: ChildProcess) -> None:
     """Kill a process group immediately."""
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)

@@ -10,9 +10,11 @@ import errno
 import json
 import os
 import socket
+import subprocess
 from dataclasses import asdict, field, replace
 from pathlib import Path
 
+from leader.base.child_process import ChildProcess
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.python_command import python_command
@@ -97,12 +99,11 @@ async def _scan_in_child(root: Path, request: CrontabScanSettings) -> CrontabSca
     with connection:
         connection.setblocking(False)
         with child_end:
-            process = await _start_scanner(root, child_end)
+            process = _start_scanner(root, child_end)
         try:
             return await _exchange(connection, request)
         except (TimeoutError, asyncio.CancelledError):
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
+            process.kill()
             raise
         finally:
             connection.close()
@@ -111,19 +112,13 @@ async def _scan_in_child(root: Path, request: CrontabScanSettings) -> CrontabSca
                     await process.wait()
 
 
-async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subprocess.Process:
-    try:
-        return await asyncio.create_subprocess_exec(
-            *python_command(),
-            *("-Xutf8", "-m", "leader.cli.scan", root),
-            stdin=connection.fileno(),
-            stdout=asyncio.subprocess.DEVNULL,
-            stderr=asyncio.subprocess.DEVNULL,  # a traceback could quote a command
-            env={name: value for name, value in os.environ.items() if not name.startswith("LEADER_")},
-            process_group=0,
-        )
-    except RuntimeError as error:  # no thread could be started to wait for the child
-        raise OSError("no thread can be started") from error
+def _start_scanner(root: Path, connection: socket.socket) -> ChildProcess:
+    return ChildProcess(
+        [*python_command(), "-Xutf8", "-m", "leader.cli.scan", root],
+        stdin=connection.fileno(),
+        output=subprocess.DEVNULL,  # a traceback could quote a command
+        environment={name: value for name, value in os.environ.items() if not name.startswith("LEADER_")},
+    )
 
 
 async def _exchange(connection: socket.socket, request: CrontabScanSettings) -> CrontabScanResult:

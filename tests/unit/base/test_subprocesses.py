@@ -2,12 +2,15 @@
 
 import asyncio
 import os
+import threading
 from pathlib import Path
 from typing import NoReturn
 
+import psutil
 import pytest
 
 from leader.base import subprocesses
+from leader.base.replica import AGENT_SIGNALS
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 
@@ -84,17 +87,39 @@ async def test_missing_command_raises_file_not_found() -> None:
         await subprocesses.run(("/no/such/command",), 5.0, {})
 
 
-async def test_command_raises_os_error_if_no_thread_can_be_started(
+async def test_command_is_killed_and_raises_os_error_if_no_thread_can_be_started(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """As at the process limit: asyncio may need one thread per child process."""
+    """As at the process limit: each child process needs a thread."""
 
-    async def refuse(*_: object, **__: object) -> NoReturn:
+    def refuse(_thread: threading.Thread) -> NoReturn:
         raise RuntimeError("can't start new thread")
 
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", refuse)
-    with pytest.raises(BlockingIOError):
-        await run_script("exit 0")
+    children = psutil.Process().children()
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        with pytest.raises(BlockingIOError):
+            await subprocesses.run(("sleep", "600"), 600, {})
+    assert set(psutil.Process().children()) <= set(children)
+
+
+async def test_thread_that_waits_for_a_command_blocks_signals() -> None:
+    """Otherwise a signal that reaches it just before the agent re-executes itself would kill the agent."""
+    threads = set(threading.enumerate())
+    running = asyncio.create_task(subprocesses.run(("sleep", "600"), 600, {}, contained=True))
+    await eventually(lambda: set(threading.enumerate()) - threads)
+    (thread,) = set(threading.enumerate()) - threads
+    blocked = blocked_signals(thread)
+    running.cancel()
+    await asyncio.wait([running])
+    assert blocked >= AGENT_SIGNALS
+
+
+def blocked_signals(thread: threading.Thread) -> set[int]:
+    """Return the signals that a thread of this process blocks."""
+    status = Path(f"/proc/self/task/{thread.native_id}/status").read_text()
+    mask = int(status.partition("SigBlk:")[2].split()[0], 16)
+    return {bit + 1 for bit in range(mask.bit_length()) if mask >> bit & 1}
 
 
 def is_gone(pid: int) -> bool:

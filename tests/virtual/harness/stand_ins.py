@@ -24,7 +24,7 @@ from leader.admin.setup import addresses
 from leader.agent import interpreter, service
 from leader.api.lease_policy import REASON_TIME_LIMIT
 from leader.api.run_reporting import retry_end_report
-from leader.base import clock, files, logs, open_file_limit, paths
+from leader.base import child_process, clock, files, logs, open_file_limit, paths
 from leader.base.durations import MILLISECOND_NS, SECOND_MS
 from leader.cli import crontabs, scan
 from leader.election import lease_files, store
@@ -211,7 +211,7 @@ def _reload_agent(*_) -> None:
 
 
 class _Scanner:
-    """The scanner's process, as asyncio would return it."""
+    """The scanner's `ChildProcess`."""
 
     def __init__(self, root: Path, descriptor: int) -> None:
         self._process = current_process().spawn(partial(self._scan, root, os.dup(descriptor)))
@@ -228,11 +228,11 @@ class _Scanner:
         await self._process.ended.wait()
 
 
-@replaces(asyncio, "create_subprocess_exec")
-async def _start_subprocess(*command, **options):
+@replaces(child_process, "ChildProcess")
+def _start_subprocess(command, *, stdin, output, environment):
     if scan.__name__ in command:
-        return _Scanner(command[-1], options["stdin"])
-    return RealSubprocess(command, options)
+        return _Scanner(command[-1], stdin)
+    return RealSubprocess(command, stdin, output, environment)
 
 
 replaces(isolation, "map_isolated")(lambda function, items, **_limits: map(function, items))

@@ -289,9 +289,11 @@ def _wait_for_child(pid: int, options: int) -> tuple[int, int]:
 class RealSubprocess:
     """A hook or an alert command. It has already ended when the agent gets this object."""
 
-    def __init__(self, command, options) -> None:
+    def __init__(self, command, stdin, output, environment) -> None:
         now = {TIME_VARIABLE: str(current_process().machine.cluster.wall_ns())}
-        self._child = subprocess.Popen(command, **options | {"env": options["env"] | now})
+        self._child = subprocess.Popen(
+            command, stdin=stdin, stdout=output, stderr=output, env=environment | now, process_group=0
+        )
         self.pid = self._child.pid
         # The zombie keeps its ID until `wait`.
         os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)

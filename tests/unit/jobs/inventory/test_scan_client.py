@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.child_process import ChildProcess
 from leader.jobs.inventory import scan_client
 from leader.jobs.inventory.scan_client import CrontabScanResult, scan
 from leader.jobs.inventory.wire import decode_inventory, encode_inventory
@@ -18,14 +19,14 @@ async def test_cancellation_at_the_scanners_exit_is_not_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise the scan loop would continue in an agent that is stopping."""
-    wait = asyncio.subprocess.Process.wait
+    wait = ChildProcess.wait
 
-    async def cancel_at_exit(process: asyncio.subprocess.Process) -> int:
+    async def cancel_at_exit(process: ChildProcess) -> int:
         exit_code = await wait(process)
         scanning.cancel()
         return exit_code
 
-    monkeypatch.setattr(asyncio.subprocess.Process, "wait", cancel_at_exit)
+    monkeypatch.setattr(ChildProcess, "wait", cancel_at_exit)
     settings = CrontabScanSettings(str(tmp_path / "agent.sock"), ["default"], [], "leader", agent_uid=0)
     scanning = asyncio.create_task(scan(tmp_path, settings))
     with pytest.raises(asyncio.CancelledError):
