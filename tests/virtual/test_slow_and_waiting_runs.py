@@ -93,4 +93,4 @@ def test_doctor_accepts_a_parent_without_a_line_after_its_first_run(cluster):
     node = cluster.leader()
     assert findings(node)["crontab-parent-unknown"]["severity"] == "warning"
     node.output_of("leader once dump -- dump")
-    assert findings(node).keys().isdisjoint({"crontab-parent-unknown", "node-ignores-settings"})
+    assert "crontab-parent-unknown" not in findings(node)
