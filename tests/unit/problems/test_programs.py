@@ -64,11 +64,16 @@ def test_file_without_execute_permission_is_missing(search_path: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "command", ["/hooks/T0?token=hunter2", "slack:hunter2", "https://example.org/hunter2"]
+    "command",
+    [
+        pytest.param("//hooks.example.org:8443/hunter2", id="last-part-looks-like-a-program"),
+        pytest.param("send https://example.org/key|hunter2", id="split-by-the-shell"),
+        pytest.param("/hooks/token=hunter2", id="no-program-name"),
+    ],
 )
 def test_misplaced_url_is_not_quoted(command: str, search_path: str) -> None:
     """Every user of every node can read the error."""
-    assert "hunter2" not in missing_program_error(command, search_path)
+    assert missing_program_error(command, search_path) == "lacks its program"
 
 
 def test_default_search_path_is_used_if_path_is_unset(
