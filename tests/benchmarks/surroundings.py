@@ -14,7 +14,7 @@ from leader.redis_client.executable import find_server, server_name
 from tests.benchmarks import etcd
 
 PROJECT = Path(__file__).resolve().parents[2]
-DEPENDENCIES = ("redis", "hiredis", "rich", "typer")
+DEPENDENCIES = ("redis", "hiredis", "msgspec", "rich", "typer")
 PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md", ":!*.svg")
 """Git pathspecs of the measured code; other changes in the repository do not affect the results."""
 

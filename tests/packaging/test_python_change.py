@@ -23,8 +23,8 @@ DNF = f"HOME=/root dnf --assumeyes --nogpgcheck --releasever=9 --repofrompath=te
 def assert_runs_on(node: Machine, version: str, expected_term: int) -> None:
     """Assert that the agent has kept its term on this Python, and that a job runs with its bytecode."""
     tag, pid = f"cpython-{version.replace('.', '')}", node.shown("leader", "MainPID")
-    has_extension = f"grep -q hiredis.{tag} /proc/{pid}/maps"
-    node.wait_for("leader", lambda: node.succeeds(has_extension), f"the agent runs on {version}")
+    has_extensions = f"grep -q hiredis.{tag} /proc/{pid}/maps && grep -q msgspec/_core.{tag} /proc/{pid}/maps"
+    node.wait_for("leader", lambda: node.succeeds(has_extensions), f"the agent runs on {version}")
     wait_until_leader(node)
     assert term(node) == expected_term
     bytecode = node.do("cd /usr/lib/leader/dist-packages/leader/admin/demo/__pycache__; ls __init__.*")
