@@ -32,7 +32,7 @@ class HandoverGuardGreeting:
 
 
 def guard_query(*, is_granted: bool, stops_on_drain: bool, service: str) -> str:
-    """Return the query string that describes a guard's work. An older agent reads only `claimed`.
+    """Return the query string that describes a guard's work.
 
     `is_granted` marks work that has started, or a scheduled run that the agent has granted. During a drain,
     the agent accepts no other work.

@@ -8,7 +8,7 @@ answer changes.
 
 import os
 
-from leader.api.claims import NOT_FOUND, OK, SERVER_ERROR, JobInvocation, exchange, read_head
+from leader.api.claims import OK, SERVER_ERROR, JobInvocation, exchange, read_head
 from leader.api.job_settings import JobSettings
 from leader.base.clock import now_ns
 from leader.base.durations import SECOND_NS
@@ -65,10 +65,6 @@ class RunTurnClient:
             return NO_RESPONSE
         if status == OK:
             return None
-        if status == NOT_FOUND:
-            return StopReason(
-                "the running agent is too old to let a run wait: reload it", StopCause.WAIT_REFUSED
-            )
         self._will_be_woken = "leader-waiting" in headers
         cause = "" if self._will_be_woken else headers.get("leader-stop-cause", StopCause.WAIT_REFUSED)
         return StopReason(headers.get("leader-error", f"the agent responded with status {status}"), cause)

@@ -48,5 +48,5 @@ OTHER_VERSION = AskAdvice("its node has another version of leader", "finish the 
 
 
 def ask_advice(reason: str) -> AskAdvice:
-    """Return the advice for a reason. An older agent reports none, and a newer one may have others."""
+    """Return the advice for a reason. An agent of 0.9 reports none, and a newer one may have others."""
     return ADVICE.get(reason, OTHER_VERSION)

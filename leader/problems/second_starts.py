@@ -11,7 +11,7 @@ Two starts within the job's gap do not prove a split. A history also has such pa
 
 Only the agent that grants a run can tell these cases from a split. So that agent sets `is_first_start` if it
 takes the run for the first start of its tick, and a pair is reported only if the run of the later term has
-this mark. An older agent marks nothing, so its second starts are not reported.
+this mark.
 
 A claimed run that still waits for a parent or a lock does not count as a start. One of the two runs is then
 normally cancelled.
@@ -64,7 +64,7 @@ def second_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
 def _find_doubled_runs(job: JobHistory) -> Iterator[DoubledRun]:
     if len({run.term for run in job.runs}) < 2:  # noqa: PLR2004 - two leaders
         return
-    # A result proves a start too, so the earlier leader may be an older agent.
+    # A result proves a start too, so the earlier run needs no mark.
     started = (run for run in job.runs if run.is_first_start or run.state in FINISHED_STATES)
     for old, new in permutations((run for run in started if not run.is_manual), 2):
         if old.term < new.term and new.is_first_start and _is_within_both_gaps(old, new):

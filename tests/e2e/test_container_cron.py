@@ -340,7 +340,6 @@ def test_second_scheduler_is_refused_and_leaves_the_copy_alone(group):
     replica = group.start(f"{NEVER} true\n", 1)
     copy = replica.runtime / "leader.sock.cron"
     content = copy.read_bytes()
-    assert b'"directory"' not in content, "the commands of 0.7 could not read it"
     second = replica.run("cron", "/dev/null")
     assert (second.returncode, second.stderr.count("\n"), copy.read_bytes()) == (75, 1, content)
     copy.unlink()

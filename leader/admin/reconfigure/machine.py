@@ -7,7 +7,7 @@ import asyncio
 import os
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, NotRequired, Protocol, TypedDict
+from typing import Any, Protocol, TypedDict
 
 from leader.admin.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent
 from leader.admin.reconfigure.managed_file import find_overwrite_warnings
@@ -45,7 +45,7 @@ class MachinePreflightReport(TypedDict):
 
     `configuration` has the fields of the agent's `QuorumCompatibilityKey`, and is None if no agent runs.
     `server` names the Redis server hosted on this machine, if any. `problems` maps server names to errors.
-    `warnings` lists faults that do not prevent the change; older versions omit it.
+    `warnings` lists faults that do not prevent the change.
     """
 
     cluster: str
@@ -53,7 +53,7 @@ class MachinePreflightReport(TypedDict):
     configuration: dict[str, Any] | None
     server: str
     problems: dict[str, str]
-    warnings: NotRequired[list[str]]
+    warnings: list[str]
 
 
 class QuorumChangeHost(Protocol):
