@@ -25,7 +25,7 @@ def read_node_details(
     for name, node in live.items():
         _, entry = entries[name]
         # A cron fault always gives a reason. Most nodes have none, which saves a loop over their elections.
-        states = [fault.state for fault in cron_faults(name, entry.readiness or {})] if node.reason else []
+        states = [fault.state for fault in cron_faults(name, entry.readiness)] if node.reason else []
         if _lacks_cron(node, inventories.get(name)):
             states.append(CronReadiness.NO_DAEMON)
         cron_fault = max(states, key=attrgetter("severity")).value if states else ""

@@ -2,32 +2,27 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
+import msgspec
+
 from leader.base.sanitize import printable
-from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
-from leader.model.services import MAX_SERVICES, ServiceReport, ServiceState, ServiceStatus
+from leader.base.validators import require_int, require_names, require_timestamp_ms
+from leader.model.services import MAX_SERVICES, ServiceReport, ServiceStatus
 
 MAX_EXIT_CODE = 255
 MAX_LEFTOVER_CHARS = 30
 
 
-def decode_service_report(values: Mapping[str, Any]) -> ServiceReport:
-    """Decode untrusted JSON, ignoring unknown fields; raise KeyError, TypeError or ValueError."""
-    exit_code, blocker = values["exit_code"], require_string(values["blocker"])
-    mark = require_string(values.get("mark", ""))
-    return ServiceReport(
-        require_name(require_string(values["election"])),
-        require_name(require_string(values["name"])),
-        ServiceState(values["state"]),
-        bool(values["is_stable"]),
-        None if exit_code is None else require_int(exit_code, maximum=MAX_EXIT_CODE),
-        require_timestamp_ms(values["failed_ms"]),
-        blocker and require_name(blocker),
-        mark and require_name(mark),
-        printable(require_string(values.get("leftover", "")), MAX_LEFTOVER_CHARS),
-        bool(values.get("is_drained")),
-    )
+def decode_service_report(values: object) -> ServiceReport:
+    """Decode untrusted JSON, ignoring unknown fields; raise ValueError."""
+    report = msgspec.convert(values, ServiceReport)
+    # The type cannot state these limits, because guards import it and must not load msgspec.
+    require_names([report.election, report.name, *filter(None, (report.blocker, report.mark))])
+    require_int(report.exit_code or 0, maximum=MAX_EXIT_CODE)
+    require_timestamp_ms(report.failed_ms)
+    return replace(report, leftover=printable(report.leftover, MAX_LEFTOVER_CHARS))
 
 
 def decode_service_reports(values: object) -> tuple[ServiceReport, ...] | None:
@@ -36,7 +31,7 @@ def decode_service_reports(values: object) -> tuple[ServiceReport, ...] | None:
         return None
     reports = []
     for value in values[: 2 * MAX_SERVICES]:  # a leader also lists the services that it lacks
-        with suppress(ValueError, KeyError, TypeError):  # a newer release may have other states
+        with suppress(ValueError):  # a newer release may have other states
             reports.append(decode_service_report(value))
     return tuple(reports)
 
@@ -44,5 +39,4 @@ def decode_service_reports(values: object) -> tuple[ServiceReport, ...] | None:
 def decode_service_status(values: Mapping[str, Any]) -> ServiceStatus:
     """Decode an item of `/v1/services`; raise KeyError, TypeError or ValueError."""
     nodes = {str(node): decode_service_report(report) for node, report in dict(values["nodes"]).items()}
-    election, name, leader = (require_string(values[key]) for key in ("election", "name", "leader"))
-    return ServiceStatus(election, name, leader, bool(values["is_leader_reporting"]), nodes)
+    return msgspec.convert({**values, "nodes": nodes}, ServiceStatus)

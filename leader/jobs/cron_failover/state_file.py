@@ -9,11 +9,11 @@ from dataclasses import asdict, field
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from leader.base.immutable import immutable
 from leader.base.state_file import StateFile
-from leader.base.validators import require_strings
 from leader.jobs.cron_failover.detector import SavedCronObservations
-from leader.jobs.cron_failover.external_jobs import ExternalJob
 from leader.jobs.cron_failover.policy import SavedCronHandoverState
 
 FILE_NAME = "cron-memory.json"
@@ -66,10 +66,6 @@ def _encode(state: SavedCronFailoverState) -> dict[str, Any]:
 def _decode(values: dict[str, Any]) -> SavedCronFailoverState:
     evidence, jobs = values["evidence"], {}
     for name, called_at in evidence["external_jobs"].items():
-        interval_ns, callers = evidence.get("external_job_calls", {}).get(name, (0, []))
-        jobs[name] = ExternalJob(int(called_at), int(interval_ns), list(require_strings(callers)))
-    silent_at = evidence["silent_at"]
-    return SavedCronFailoverState(
-        SavedCronObservations(None if silent_at is None else int(silent_at), jobs),
-        SavedCronHandoverState(**{name: int(value) for name, value in values["handovers"].items()}),
-    )
+        interval_ns, callers, *_ = evidence.get("external_job_calls", {}).get(name, (0, []))
+        jobs[name] = {"called_at": called_at, "max_interval_ns": interval_ns, "callers": callers}
+    return msgspec.convert(values | {"evidence": evidence | {"external_jobs": jobs}}, SavedCronFailoverState)

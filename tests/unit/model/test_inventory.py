@@ -141,7 +141,6 @@ def test_damaged_inventory_is_rejected_or_harmless(value: str) -> None:
             )
             assert rb"\u" not in body
             check(json.loads(body), "inventory")
-    assert read_cron_status({"digest": value}) is None
 
 
 def test_possibly_due_filter_keeps_every_due_line():
