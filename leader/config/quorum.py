@@ -3,27 +3,28 @@
 This includes checks across keys: no duplicate servers, loopback for all or none, and matching TLS files.
 """
 
-import os
 from collections.abc import Iterable
 from dataclasses import replace
-from pathlib import Path
 from typing import NamedTuple
 
-from leader.base.durations import HOUR_MS
-from leader.base.paths import may_exist
 from leader.config import rules
 from leader.config.address import UNVERIFIED_TLS_OPTION, RedisAddress, parse_address
 from leader.config.certificates import TlsFileError, client_context
-from leader.config.model import PreviousQuorumConfig, QuorumConfig, RedisServerConfig, TlsConfig
+from leader.config.declaration import declared_keys
+from leader.config.model import (
+    LEASE_DURATION,
+    PreviousQuorumConfig,
+    QuorumConfig,
+    RedisServerConfig,
+    TlsConfig,
+)
 from leader.config.redaction import redact_value
 from leader.config.secrets import read_password, warn_if_exposed
-from leader.config.table import ConfigDiagnostics, TomlTableReader, UnavailableFileError
+from leader.config.table import ConfigDiagnostics, TomlTableReader
 
-DEFAULT_LEASE_MS = 10_000
-MIN_LEASE_MS = 1_000
-MAX_LEASE_MS = HOUR_MS
+DEFAULT_LEASE_MS = QuorumConfig.lease_ms
 MAX_INSTANCES = 15
-LEASE = rules.duration(MIN_LEASE_MS, MAX_LEASE_MS)
+LEASE = LEASE_DURATION.parse
 
 _INSTANCES = "quorum.instances"
 _PREVIOUS = "quorum.previous"
@@ -46,23 +47,17 @@ class RedisLogin(NamedTuple):
 
 def read_quorum(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> QuorumConfig:
     """Parse [quorum] as far as possible, recording errors in `diagnostics`."""
-    username = table.take("username", rules.text, "")
+    keys = declared_keys(QuorumConfig)
+    username = table.take_declared(keys["username"], "")
     password_file, password = read_password(table, diagnostics)
     login = RedisLogin(username, password)
     listed = _read_server_list(table, diagnostics)
     _check_list(listed, _INSTANCES, diagnostics)
     instances = tuple(_instance(entry, login) for entry in listed)
-    lease_ms = table.take("lease", LEASE, DEFAULT_LEASE_MS, "LEADER_LEASE")
+    lease_ms = table.take_declared(keys["lease"], DEFAULT_LEASE_MS)
     tls = _tls(table.table("tls"), diagnostics)
-    quorum = QuorumConfig(
-        instances=instances,
-        lease_ms=lease_ms,
-        generation=table.take("generation", rules.integer(1, rules.MAX_GENERATION), 1),
-        tls=tls,
-        username=username,
-        password_file=password_file,
-        previous=_previous(table, diagnostics, instances, lease_ms, login),
-    )
+    quorum = table.take_remaining(QuorumConfig(instances, tls, lease_ms, username, password_file))
+    quorum = replace(quorum, previous=_previous(table, diagnostics, instances, lease_ms, login))
     if quorum.previous and quorum.generation == 1:
         rule = "must be 2 or more beside quorum.previous: each step of a change is a generation of its own"
         diagnostics.add_value_error("quorum.generation", quorum.generation, rule)
@@ -251,12 +246,7 @@ def _check_count(count: int, key: str, diagnostics: ConfigDiagnostics) -> None:
 
 
 def _tls(table: TomlTableReader, diagnostics: ConfigDiagnostics) -> TlsConfig:
-    tls = TlsConfig(
-        ca_file=table.take("ca_file", _readable_file, ""),
-        cert_file=table.take("cert_file", _readable_file, ""),
-        key_file=table.take("key_file", _readable_file, ""),
-        pinned_file=table.take("pinned_file", _readable_file, ""),
-    )
+    tls = table.take_remaining(TlsConfig())
     if tls.key_file:
         warn_if_exposed(tls.key_file, "quorum.tls.key_file", diagnostics)
     if tls.key_file and "cert_file" not in table:
@@ -291,13 +281,3 @@ def _check_unverified_servers(quorum: QuorumConfig, diagnostics: ConfigDiagnosti
         if path:
             rule = f"must have no URL with {UNVERIFIED_TLS_OPTION} beside it, which would ignore this file"
             diagnostics.add_value_error(f"quorum.tls.{key}", path, rule)
-
-
-def _readable_file(value: object) -> str:
-    path = rules.absolute_path(value)
-    if not may_exist(path):
-        raise UnavailableFileError("must be a file, and does not exist")
-    if not os.access(path, os.R_OK, effective_ids=True) or not Path(path).is_file():
-        rule = f"must be a file that {rules.describe_current_user()} can read"
-        raise ValueError(rule) if os.path.isdir(path) else UnavailableFileError(rule)  # noqa: PTH112 - never raises
-    return path

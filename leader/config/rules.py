@@ -13,10 +13,15 @@ from pathlib import Path
 from typing import TypeGuard
 
 from leader.base.durations import format_duration, parse_duration_ms
+from leader.base.paths import may_exist
 from leader.base.sanitize import NAME_RULE, is_valid_name
 
 MAX_GENERATION = 2**31 - 1
 SUDO_ADVICE = "if that is not the agent's user, run this with sudo"
+
+
+class UnavailableFileError(ValueError):
+    """A setting names a file that does not exist or cannot be read, which may change without an edit."""
 
 
 def name(value: object) -> str:
@@ -69,6 +74,17 @@ def absolute_path(value: object) -> str:
     if not _is_text(value) or not value.startswith("/"):
         raise ValueError("must be an absolute path, without NUL")
     return value
+
+
+def readable_file(value: object) -> str:
+    """Validate the absolute path of a file that this process can read."""
+    path = absolute_path(value)
+    if not may_exist(path):
+        raise UnavailableFileError("must be a file, and does not exist")
+    if not os.access(path, os.R_OK, effective_ids=True) or not Path(path).is_file():
+        rule = f"must be a file that {describe_current_user()} can read"
+        raise ValueError(rule) if os.path.isdir(path) else UnavailableFileError(rule)  # noqa: PTH112 - never raises
+    return path
 
 
 def _quotes_hint(value: object, pattern: str = r"[0-9]{1,18}(\.[0-9]+)?") -> str:

@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -51,9 +52,9 @@ def test_documented_keys_match_keys_accepted_by_loader(section: ConfigSectionDoc
     assert {key.name for key in section.keys} | tables == accepted_keys(section.name)
 
 
-def effective(config: Config) -> tuple[object, ...]:
+def effective(config: Config) -> Config:
     """Return the configuration's values without their origins."""
-    return (config.cluster, config.quorum, config.elections, config.fitness, config.api, config.watchdog)
+    return replace(config, origins={}, notes=())
 
 
 def value_of(default: str) -> object:
