@@ -30,7 +30,7 @@ def find_command_differences(
         for inventory, names in by_inventory.values():
             if digests := inventory.command_digests.get(key):
                 by_digests.setdefault(digests, []).extend(names)
-            elif key in inventory.lines_by_job:  # an older version publishes no digests
+            elif key in inventory.lines_by_job:  # such as a personal line, which has no digest
                 unknown += names
         if len(by_digests) <= 1:
             return None

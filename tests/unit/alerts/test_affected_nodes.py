@@ -47,13 +47,13 @@ def cluster():
     return cluster
 
 
-@pytest.mark.parametrize("is_of_older_release", [False, True])
+@pytest.mark.parametrize("is_plain", [False, True])
 @pytest.mark.parametrize("fault", FAULTS_OF_C)
-def test_reboot_sends_no_recovery_and_no_second_alarm(cluster, fault, is_of_older_release):
-    """An older release has not stored which nodes are affected."""
+def test_reboot_sends_no_recovery_and_no_second_alarm(cluster, fault, is_plain):
+    """An alert with only the public fields does not say which nodes are affected."""
     FAULTS_OF_C[fault](cluster)
     assert len(sent(cluster, 12)) == 1
-    for key, alert in cluster.tables.alerts.items() if is_of_older_release else ():
+    for key, alert in cluster.tables.alerts.items() if is_plain else ():
         cluster.tables.alerts[key] = replace(alert, problem=Problem.from_json(alert.problem.to_json()))
     cluster.power_off("c")
     assert sent(cluster, 4) == []

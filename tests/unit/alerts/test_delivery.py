@@ -196,7 +196,7 @@ def test_failing_command_is_taken_over_although_other_commands_differ() -> None:
 
 
 def test_sender_that_publishes_no_failure_is_taken_over() -> None:
-    """A node of an older release publishes none. The recovery is taken over as well."""
+    """A node whose alert check hangs publishes none. The recovery is taken over as well."""
     cluster = pagers(working, working)
     del cluster.senders[0]
     cluster.fail_jobs("pay")

@@ -27,11 +27,9 @@ class ConfirmingRecords(InMemoryRecords):
 
 @pytest.fixture
 def service():
-    """Return the service of a cluster without older agents."""
+    """Return a service whose changes are confirmed at once."""
     owners = SimpleNamespace(is_administrator=lambda peer: peer is ROOT, check_job_name_owner=lambda *_: None)
-    return MuteService(
-        ConfirmingRecords(), AgentEventBus("a"), SimpleNamespace(nodes_without=lambda _: ()), owners
-    )
+    return MuteService(ConfirmingRecords(), AgentEventBus("a"), None, owners)
 
 
 @pytest.mark.parametrize(

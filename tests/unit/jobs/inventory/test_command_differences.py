@@ -29,7 +29,7 @@ def inventory_with(*digests: int | None) -> CrontabInventory:
     ],
 )
 def test_nodes_are_grouped_by_their_commands(digests: dict[str, list], expected: list[str]) -> None:
-    """An older node is unknown, and a missing line is drift. Neither is a difference."""
+    """A line without a digest is unknown, and a missing line is drift. Neither is a difference."""
     nodes = [NodeCronSnapshot(name, inventory=inventory_with(*values)) for name, values in digests.items()]
     nodes.append(NodeCronSnapshot("unscanned"))
     assert [each.describe() for each in run_at_once(find_command_differences(nodes))] == expected

@@ -168,9 +168,7 @@ async def test_agent_gets_a_limited_number_of_commands_outside_the_inventory(tmp
     CrontabTree(tmp_path).write(
         "".join(f"@daily nobody /dir{n}/leader is-leader && job\n" for n in range(30))
     )
-    result = await scan(
-        tmp_path, CrontabScanSettings(HOST.socket, ["default"], [], "", 0, lists_versions=True)
-    )
+    result = await scan(tmp_path, CrontabScanSettings(HOST.socket, ["default"], [], "", 0))
     user = user_credentials("nobody")
     assert result.commands == tuple(CalledCommand((f"/dir{n}/leader",), user) for n in range(MAX_COMMANDS))
     assert "/dir" not in result.text

@@ -8,7 +8,7 @@ from tests.unit.problems.safeguard_examples import healthy_state
 
 
 def test_only_leader_with_complete_scan_is_listed() -> None:
-    """An older leader publishes no inventory, and none of its lines must look missing."""
+    """A leader publishes no inventory before its first scan, and none of its lines must look missing."""
     state = healthy_state()
     elections, leader = state.view.elections, state.leader_of("default")
     assert scanned_leaders(elections, state.inventories) == {"default": leader}

@@ -5,7 +5,7 @@ from leader.jobs.inventory.local_inventory import settings_digest
 
 
 def test_digest_covers_keep_output_but_not_log_output() -> None:
-    """Version 0.5 cannot set the latter."""
+    """Each node may decide for itself whether it logs output."""
     digest = settings_digest(JobsConfig(keep_output=True))
     assert digest != settings_digest(JobsConfig())
     assert digest == settings_digest(JobsConfig(keep_output=True, log_output=True))

@@ -18,9 +18,8 @@ from leader.jobs.crontab.scanner import CrontabScanner
 from leader.jobs.inventory.local_inventory import LocalCrontabInventory
 from leader.jobs.missed_runs.line_history import MAX_REMEMBERED_LINES, LineHistory, RememberedLine
 from leader.jobs.missed_runs.records import LINE_HISTORY_SCHEMA
-from leader.jobs.missed_runs.schedule_check import MissedRunCheckpoint
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue
-from leader.model.job_history import UNKNOWN_GAP_MS, JobHistory, JobHistoryEntry
+from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import UTC
 from leader.records.table import ReplicatedRecordTable
@@ -284,15 +283,6 @@ def test_rescheduled_line_on_new_machines_is_new() -> None:
     assert notified_misses(cluster, 15) == []
 
 
-def test_line_history_is_ignored_after_older_agent_checked_schedule() -> None:
-    """That agent may have seen the line's removal, without recording it."""
-    cluster = AlertCluster([CronEntry("pay", daily_at=150)])
-    outage(cluster, 3)
-    cluster.checkpoints.put("default", MissedRunCheckpoint(cluster.now_ms - HOUR_MS))
-    replace_machines(cluster, [CronEntry("pay", daily_at=150)])
-    assert notified_misses(cluster, 15) == []
-
-
 def test_is_leader_line_on_new_machines_is_not_missed() -> None:
     """Its runs are in no job history, so the line history must not expect them."""
 
@@ -324,15 +314,17 @@ def test_line_history_record_holds_max_lines_and_ignores_unknown_data() -> None:
     assert decoded == LineHistory({"a" * 16: RememberedLine(1)}, 2)
 
 
-@pytest.mark.parametrize(("gap_ms", "expected"), [(45_000, ["missed"]), (UNKNOWN_GAP_MS, None)])
-def test_active_run_of_a_node_without_an_inventory_hides_no_uncalled_run(
-    gap_ms: int, expected: list[str] | None
+@pytest.mark.parametrize(("skips_running_lines", "expected"), [(False, ["missed"]), (True, None)])
+def test_active_run_of_a_node_without_an_inventory_hides_a_miss_only_if_cron_skips_running_lines(
+    expected: list[str] | None, *, skips_running_lines: bool
 ) -> None:
-    """The node has died or just rebooted. Only an older agent, which records no gap, skips silently."""
+    """The node has died or just rebooted, so its cron is taken to be like that of the others."""
     cluster = AlertCluster([PAY], "a")
+    inventory = cluster.machines["a"].inventory.inventory
+    set_inventory(cluster, "a", replace(inventory, skips_running_lines=skips_running_lines))
     cluster.machines["a"].is_cron_hung = True
     due_ms, key = START_MS + HOUR_MS, ("pay", "default")
-    run = JobHistoryEntry("earlier", "interrupted", "b", 1, START_MS, START_MS, 2 * HOUR_MS, gap_ms=gap_ms)
+    run = JobHistoryEntry("earlier", "interrupted", "b", 1, START_MS, START_MS, 2 * HOUR_MS)
     cluster.jobs[key] = JobHistory(key, (run,))
     cluster.now_ms += 55 * MINUTE_MS
     cluster.run(8)
