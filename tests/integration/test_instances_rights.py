@@ -2,14 +2,12 @@
 
 import pytest
 
-from leader.doctor.probe import RedisProbe
+from leader.config.load import from_document
+from leader.doctor.probe import make_probes
 from leader.election.rules.calls import LeaseVerdict, ObserveLease
-from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
-    CONFIGURATION,
     TIMEOUT_NS,
     admin,
     lease_client,
@@ -46,14 +44,8 @@ async def test_disabled_lua_replicate_commands_is_reported(program: str) -> None
             with pytest.raises(RedisRefusalError) as refused:
                 await client.send(client.call(ObserveLease()), registration="me")
             assert refused.value.problem.kind is RedisProblemKind.SCRIPT_WRITES
-            probe = RedisProbe(
-                "a",
-                quorum.urls[0],
-                keyspace=ClusterRedisKeyspace("test", "me", 0),
-                configuration=CONFIGURATION,
-                credentials=RedisCredentials(),
-                elections=["default"],
-            )
+            servers_table = {"instances": {"a": quorum.urls[0]}}
+            (probe,) = make_probes(from_document({"cluster": "test", "quorum": servers_table}, "", node="me"))
             assert (await probe.examine(TIMEOUT_NS)).problem == refused.value.problem
             admin(quorum, "CONFIG", "SET", "lua-replicate-commands", "yes")
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
