@@ -23,7 +23,7 @@ def test_unknown_status_fields_are_ignored() -> None:
 @pytest.mark.parametrize("broken", [{}, {**document(), "elections": 7}, {**document(), "nodes": [{}]}])
 def test_malformed_status_raises_value_error(broken: dict[str, object]) -> None:
     """The caller turns the error into a message for the user."""
-    with pytest.raises(ValueError, match="not the status of an agent"):
+    with pytest.raises(ValueError, match="not the response of an agent"):
         read_agent(broken)
 
 

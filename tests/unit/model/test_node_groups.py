@@ -8,11 +8,12 @@ import pytest
 
 from leader.api import job_control
 from leader.api.queries import ReadOnlyAgentClient
+from leader.base.documents import decode_document
 from leader.base.steps import run_at_once
 from leader.cli import top
 from leader.http_server.http import json_line
 from leader.jobs.history.status_builder import ClusterCrontabLines
-from leader.model.job_status import JobStatus, JobStatusReport, decode_job_document
+from leader.model.job_status import JobStatus, JobStatusReport
 from leader.model.node_groups import NODE_GROUPS_QUERY, expand_node_groups, with_node_groups
 from tests.unit.problems.safeguard_examples import healthy_state
 
@@ -55,7 +56,7 @@ def test_compact_form_names_each_node_once_and_decodes_to_the_same_report() -> N
     report = report_of(3)
     body = compact_body(report)
     assert body.count(b'"web2"') == 1
-    decoded = decode_job_document(JobStatusReport, expand_node_groups(json.loads(body)))
+    decoded = decode_document(JobStatusReport, expand_node_groups(json.loads(body)))
     assert (decoded, count_node_tuples(decoded)) == (report, 2)
 
 
@@ -101,4 +102,4 @@ async def test_top_requests_and_expands_the_compact_form(monkeypatch: pytest.Mon
 
     monkeypatch.setattr(top, "fetch", fetch)
     document = await top.DashboardSocketClient("/socket", 1).job_status()
-    assert decode_job_document(JobStatusReport, document) == report
+    assert decode_document(JobStatusReport, document) == report
