@@ -45,13 +45,10 @@ down) echo "ssh: connect to host down port 22: Connection refused" >&2; exit 255
 cloud)
     echo 'Warning: Permanently added cloud to the list of known hosts.' >&2
     printf 'Please login as the user "ubuntu".\\n\\n'; exit 142 ;;
-old)
-    read -r request; echo 'leader-response {{"result": true}}'; read -r request
-    echo 'leader: --serve takes requests from `leader quorum --ssh` of the same version only' >&2; exit 2 ;;
 *) LEADER_CONFIG={directory}/$2.toml exec {python} -m leader quorum --serve ;;
 esac
 """
-"""The host `old` responds as release 0.2 does. Other hosts are this program with another file."""
+"""The hosts `down` and `cloud` refuse the login. Other hosts are this program with another file."""
 
 
 @pytest.fixture
@@ -139,7 +136,6 @@ def test_options_of_a_health_check_follow_two_dashes() -> None:
         ("set jobs.keep_output maybe --ssh down", ConfigurationError, "true or false"),
         ("set jobs.users root --ssh down", Refused, "ssh to down failed"),
         ("set jobs.users root --ssh cloud", Refused, 'login as the user "ubuntu"'),
-        ("set jobs.users root --ssh old", Refused, "old runs an older version"),
     ],
 )
 def test_refused_command_changes_nothing(
