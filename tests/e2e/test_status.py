@@ -172,12 +172,12 @@ def test_status_on_full_disk_exits_1_with_one_line(leader: Node) -> None:
         assert status_into(leader, full) == (1, error)
 
 
-def test_status_imports_no_slow_modules() -> None:
+def test_health_imports_no_slow_modules() -> None:
     """Importing typer, rich or asyncio would take longer than the request."""
-    program = "import sys; from leader.cli.main import main; main(['status', '--nope']); print(*sys.modules)"
+    program = "import sys; from leader.cli.main import main; main(['health', '--nope']); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     loaded = set(done.stdout.split())
-    assert "leader.cli.status" in loaded
+    assert "leader.cli.health" in loaded
     assert not loaded & SLOW_MODULES
 
 

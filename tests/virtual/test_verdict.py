@@ -4,8 +4,7 @@ import re
 import signal
 
 import leader
-from leader.cli.problems import fetch_safeguards
-from leader.cli.status import wait_for_verdict
+from leader.cli.problems import fetch_safeguards, wait_for_verdict
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.alerting import health, run_job
 

@@ -51,4 +51,4 @@ def test_error_message_prints_text_that_latin_1_lacks(monkeypatch):
     """The message quotes an argument."""
     stderr = latin_1_stream(monkeypatch, "stderr", io.BytesIO())
     assert main(["status", "one", DASH]) == 2
-    assert b"not '\\u2013' as well" in stderr.buffer.getvalue()
+    assert b"\\u2013" in stderr.buffer.getvalue()

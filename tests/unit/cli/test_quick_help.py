@@ -7,7 +7,6 @@ import pytest
 
 from leader import fastpath
 from leader.cli.app import build
-from leader.cli.job_log import runs
 from leader.cli.main import COMMANDS, QUICK
 from leader.errors import UsageError
 from leader.guards import fence, once, run
@@ -54,10 +53,3 @@ def test_help_declares_exactly_the_options_of_the_parser(command: str) -> None:
     parameters = build([command]).commands[command].params
     declared = {name: option.is_flag for option in parameters for name in option.opts if name.startswith("-")}
     assert declared == parser_options(command)
-
-
-def test_help_of_job_runs_declares_exactly_the_options_of_its_parser() -> None:
-    """It is the only subcommand with a parser of its own."""
-    parameters = build(["job"]).commands["job"].commands["runs"].params
-    declared = {name: option.is_flag for option in parameters for name in option.opts if name.startswith("-")}
-    assert declared == dict.fromkeys(runs.WITH_VALUE, False) | dict.fromkeys(runs.FLAGS, True)

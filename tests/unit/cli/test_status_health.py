@@ -48,8 +48,8 @@ class StartingSource(FakeSource):
 def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Record the pauses between two polls, each of which takes one simulated second."""
     recorded: list[float] = []
-    monkeypatch.setattr("leader.cli.status.sleep", recorded.append)
-    monkeypatch.setattr("leader.cli.status.now_ns", lambda: len(recorded) * SECOND_NS)
+    monkeypatch.setattr("leader.cli.problems.sleep", recorded.append)
+    monkeypatch.setattr("leader.cli.problems.now_ns", lambda: len(recorded) * SECOND_NS)
     return recorded
 
 
@@ -141,7 +141,7 @@ def test_health_reports_internal_error_as_unknown(
     def fetch_verdict(*_: object, **__: object) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr("leader.cli.status.fetch_verdict", fetch_verdict)
+    monkeypatch.setattr("leader.cli.problems.fetch_verdict", fetch_verdict)
     assert health(FakeSource(), tmp_path) == UNKNOWN
     told = capsys.readouterr()
     assert (told.out.startswith("LEADER UNKNOWN - a bug in leader (ZeroDivisionError"), told.err) == (

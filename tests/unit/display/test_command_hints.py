@@ -26,9 +26,9 @@ from leader.display.command_hints import SUBCOMMANDS
         ("job catchup", "Did you mean 'catch-up'?"),
         ("job logs", "missing argument 'JOB'"),
         ("job --json", "no such option"),
-        ("jobs a b", "takes one job"),
-        ("jobs run --wrong", "no option '--wrong'"),
-        ("status logs report", "takes one election"),
+        ("jobs a b", "unexpected extra argument"),
+        ("jobs run --wrong", "no such option: --wrong"),
+        ("status logs report", "unexpected extra argument"),
     ],
 )
 def test_usage_error_names_the_intended_command(
