@@ -36,19 +36,28 @@ def test_largest_announcement_fits_into_a_message_and_decodes() -> None:
     assert decode_calls(message) == announcement
 
 
+def test_announcement_has_times_as_strings_and_ignores_further_items() -> None:
+    """The exact text is a format that other versions read."""
+    announcement = CallAnnouncement("b", "default", (WaitingCall("job", 5, 1),), ("timer",))
+    assert encode_calls(announcement) == '["b","default",[["job","5","1"]],["timer"]]'
+    assert decode_calls('["b","default",[["job","5","1","new"]],["timer"],"new"]') == announcement
+
+
 @pytest.mark.parametrize(
     "fields",
     [
         None,
         {},
-        ["b", "default", []],
+        ["b"],
         [1, "default", [], []],
         ["b", "two words", [], []],
         ["b", "default", {}, []],
-        ["b", "default", [["job", "1"]], []],
-        ["b", "default", [["job", 1, 0]], []],
+        ["b", "default", [["job"]], []],
+        ["b", "default", [["two words", "1", "0"]], []],
         ["b", "default", [["job", "-1", "0"]], []],
         ["b", "default", [["job", "9" * 16, "0"]], []],
+        ["b", "default", [["job", "1", "-1"]], []],
+        ["b", "default", [["job", "1", "0"]] * (MAX_ANNOUNCED_JOBS + 1), []],
         ["b", "default", [], ["\x1b[2J"]],
         ["b", "default", [], ["job"] * (MAX_ANNOUNCED_JOBS + 1)],
     ],
