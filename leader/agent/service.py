@@ -11,6 +11,7 @@ import os
 import signal
 import socket
 import sys
+import traceback
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from functools import partial
@@ -431,14 +432,8 @@ def _user_facing_error(group: BaseExceptionGroup[BaseException]) -> BaseExceptio
         first = first.exceptions[0]
     if isinstance(first, LeaderError):
         return first
-    traceback = first.__traceback__
-    while traceback is not None and traceback.tb_next is not None:
-        traceback = traceback.tb_next
-    location = (
-        f"{Path(traceback.tb_frame.f_code.co_filename).name}:{traceback.tb_lineno}"
-        if traceback
-        else "an unknown place"
-    )
+    frames = traceback.extract_tb(first.__traceback__)
+    location = f"{Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else "an unknown place"
     return LeaderError(
         f"the agent crashed at {location} ({type(first).__name__}: {first}): start it again to resume its "
         "leadership; please report this line"
