@@ -184,3 +184,24 @@ def test_full_disk_ranks_between_a_ready_node_and_a_failed_cron(policy, own, oth
     report = policy.report(1, 0, 59 * SECOND_NS)
     assert (handed_over_s is not None, report.ranks_last) == (hands_over, ranks_last)
     assert hands_over or report.blocker is None
+
+
+@pytest.mark.parametrize(
+    ("callers_state", "hands_over"), [(CronReadiness.UNKNOWN, True), (CronReadiness.NO_COMMAND, False)]
+)
+def test_silent_leader_hands_over_only_to_a_caller_whose_jobs_can_start(
+    policy: CronHandoverPolicy, callers_state: CronReadiness, *, hands_over: bool
+) -> None:
+    """A caller with such a fault would give the leadership up again."""
+    second = handover_s(policy, CronReadiness.SILENT, range(60), CronReadinessReport(callers_state))
+    assert (second is not None) == hands_over
+
+
+@pytest.mark.parametrize(("other", "has_fault"), [(READY, True), (LAST, False)])
+def test_missing_lines_are_a_fault_if_any_other_node_has_lines(
+    policy: CronHandoverPolicy, other: CronReadinessReport, *, has_fault: bool
+) -> None:
+    """Node b has none either."""
+    policy.update_candidates((candidate("b", LAST, 0), candidate("c", other, 0)), 0)
+    policy.observe(CronReadinessObserved(CronReadiness.NO_LINES), 0, 0)
+    assert policy.has_fault() == has_fault

@@ -1,5 +1,6 @@
 """The saved cron failover state survives a restart of the agent, but not a reboot."""
 
+import json
 from pathlib import Path
 
 from leader.jobs.cron_failover.detector import SavedCronObservations
@@ -34,3 +35,16 @@ def test_failed_save_is_retried_although_the_state_is_unchanged(tmp_path: Path) 
     directory.mkdir()
     file.flush()
     assert open_cron_failover_file(directory, "boot", dict).load() == {"default": SAVED_STATE}
+
+
+def test_further_names_and_items_in_the_state_file_are_ignored(tmp_path: Path) -> None:
+    """A newer release may have written it before a downgrade."""
+    evidence = {
+        "silent_at": 5,
+        "external_jobs": {"timer": 6},
+        "external_job_calls": {"timer": [60, ["b"], 1]},
+    }
+    handovers = {"pinned_term": 7, "silent_term": 8, "silent_limit_until": 9, "new": 1}
+    elections = {"default": {"evidence": evidence, "handovers": handovers}}
+    (tmp_path / FILE_NAME).write_text(json.dumps({"boot": "boot", "elections": elections}))
+    assert open_cron_failover_file(tmp_path, "boot", dict).load() == {"default": SAVED_STATE}
