@@ -15,12 +15,12 @@ from tests.support.polling import until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
 UNSUPPORTED_AGENT = """
-from leader.membership import entry
-entry.FEATURES = tuple(each for each in entry.FEATURES if each != entry.MIN_PEER_FEATURE)
+import leader
+leader.__version__ = "0.1.0"
 from leader.__main__ import main
 main()
 """
-"""The released agent without the feature that its peers require, so that they take it for too old."""
+"""The released agent with the first release's version number, so that its peers take it for too old."""
 JOBS = ("dump", "upload", "healed", "export")
 
 

@@ -29,7 +29,7 @@ class ConfirmingRecords(InMemoryRecords):
 def service():
     """Return a service whose changes are confirmed at once."""
     owners = SimpleNamespace(is_administrator=lambda peer: peer is ROOT, check_job_name_owner=lambda *_: None)
-    return MuteService(ConfirmingRecords(), AgentEventBus("a"), None, owners)
+    return MuteService(ConfirmingRecords(), AgentEventBus("a"), owners)
 
 
 @pytest.mark.parametrize(
