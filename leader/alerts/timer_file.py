@@ -5,8 +5,9 @@ from pathlib import Path
 from typing import Any
 
 from leader.alerts.timers import ProblemKey, ProblemTimer, ProblemTimers
+from leader.base.codec import decode_row
 from leader.base.state_file import StateFile
-from leader.base.validators import require_int, require_strings
+from leader.base.validators import require_strings
 
 FILE_NAME = "problem-timers.json"
 MAX_FILE_BYTES = 10_000_000
@@ -23,9 +24,6 @@ def open_timer_file(
 
     def decode(document: dict[str, Any]) -> dict[ProblemKey, ProblemTimer]:
         rows = document["timers"] if document["scope"] == scope else ()
-        return {
-            tuple(require_strings(key)): ProblemTimer(require_int(since_ms), require_int(seen_ms))
-            for key, since_ms, seen_ms, *_ in rows
-        }
+        return {tuple(require_strings(key)): decode_row(ProblemTimer, times) for key, *times in rows}
 
     return StateFile(runtime_directory / FILE_NAME, encode, decode, max_bytes=MAX_FILE_BYTES, durably=False)

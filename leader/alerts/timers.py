@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from leader.alerts.readiness import has_lasted, is_booting, since
 from leader.alerts.tables import AlertLookup
+from leader.base.codec import Count
 from leader.problems.model import Problem
 
 LATE_START_MINUTES = 5
@@ -22,8 +23,8 @@ ProblemKey = tuple[str, ...]
 class ProblemTimer(NamedTuple):
     """The uptimes at which a problem was first and last detected."""
 
-    since_ms: int
-    seen_ms: int
+    since_ms: Count
+    seen_ms: Count
 
 
 class ProblemTimers:

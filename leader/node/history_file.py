@@ -6,7 +6,6 @@ one log line.
 """
 
 import asyncio
-import json
 import os
 import threading
 from collections import deque
@@ -15,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from leader.base.append_only_file import AppendOnlyFile
+from leader.base.codec import decode_json, encode_json
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
 from leader.base.state_file import FLUSH_TIMEOUT_S, SaveFailureLog
@@ -140,12 +140,11 @@ class LeadershipHistoryFile:
 
 
 def _encode_lines(lines: Iterable[HistoryLine]) -> Iterator[str]:
-    return (f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
+    return (f"{encode_json(line)}\n" for line in lines)
 
 
 def _parse_line(text: str) -> HistoryLine | None:
     try:
-        line = json.loads(text)
-    except (ValueError, RecursionError):
+        return decode_json(text, dict[str, object])
+    except ValueError:
         return None
-    return line if isinstance(line, dict) else None

@@ -101,5 +101,5 @@ def test_live_nodes_are_recorded_only_from_a_current_copy(has_synced, has_majori
 def test_record_ignores_unknown_fields_and_rejects_invalid_names() -> None:
     """Its names appear in messages."""
     assert KNOWN_CANDIDATES_SCHEMA.decode({"elections": KNOWN, "later": 1}) == KNOWN
-    with pytest.raises(ValueError, match="name"):
+    with pytest.raises(ValueError, match="matching regex"):
         KNOWN_CANDIDATES_SCHEMA.decode({"elections": {"default": {"a; reboot": 1}}})

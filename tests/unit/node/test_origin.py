@@ -7,13 +7,14 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base import clock
+from leader.base.codec import decode_json, encode_json
 from leader.base.durations import SECOND_NS
 from leader.config.load import from_document
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import encode
 from leader.node import former_cluster, origin_monitor
 from leader.node.former_cluster import RivalTracker, former_server
-from leader.node.origin import FILE, decode_origin, encode_origin, update_origin
+from leader.node.origin import FILE, Origin, update_origin
 from tests.unit.agent.offline_agent import offline_agent
 from tests.unit.membership.test_registry import ENTRY
 
@@ -51,14 +52,14 @@ def test_change_makes_a_moved_node_a_copy_or_neither(changes, has_moved, source)
     """The result survives the file and a restart."""
     origin = update_origin(SAVED, config(**changes))
     assert (origin.former_cluster, origin.source) == (SAVED.cluster if has_moved else None, source)
-    assert update_origin(decode_origin(json.loads(encode_origin(origin))), config(**changes)) == origin
+    assert update_origin(decode_json(encode_json(origin), Origin), config(**changes)) == origin
 
 
 def test_file_has_no_password_and_may_gain_keys():
     """Every user can read the state directory."""
-    text = encode_origin(SAVED)
+    text = encode_json(SAVED)
     assert "secret" not in text
-    assert decode_origin(json.loads(text) | {"later": 1}) == SAVED
+    assert decode_json(json.dumps(json.loads(text) | {"later": 1}), Origin) == SAVED
 
 
 def test_file_keeps_its_keys():
@@ -67,7 +68,7 @@ def test_file_keeps_its_keys():
     text = (
         f'{{"node": "b", "cluster": {cluster % "shop"}, "former_cluster": {cluster % "prod"}, "source": "a"}}'
     )
-    assert encode_origin(decode_origin(json.loads(text))) == text
+    assert json.loads(encode_json(decode_json(text, Origin))) == json.loads(text)
 
 
 def test_former_server_gets_the_login_only_while_it_is_listed():
@@ -170,7 +171,7 @@ async def test_call_is_left_to_the_former_cluster_if_that_was_active_when_it_was
     tmp_path, active_until_s, call_s, is_left
 ):
     """Cron's calls differ by a second or two between nodes. A timer may also call later in the minute."""
-    (tmp_path / FILE).write_text(encode_origin(SAVED))
+    (tmp_path / FILE).write_text(encode_json(SAVED))
     with offline_agent(tmp_path) as agent:
         agent._origin.former_active_until_ms = WALL_MS + int(active_until_s * 1000)
         assert agent.cluster.was_left_to_former_cluster(WALL_MS + call_s * 1000) is is_left
@@ -222,10 +223,21 @@ async def test_minute_stays_open_only_with_proof_or_while_this_node_cannot_lead(
         return "proof" in facts and since_ms == WALL_MS
 
     monkeypatch.setattr(origin_monitor, "has_no_run_since", has_no_run_since)
-    (tmp_path / FILE).write_text(encode_origin(SAVED))
+    (tmp_path / FILE).write_text(encode_json(SAVED))
     with offline_agent(tmp_path) as agent:
         monitor, until_ms = agent._origin, WALL_MS + round(active_until_s * 1000)
         monitor._electors = {"default": SimpleNamespace(tenure=object() if "leads" in facts else None)}
         tracker = SimpleNamespace(active_until_ms=until_ms, rivals={"b"} if "rival" in facts else set())
         expected_ms = WALL_MS - 1 if is_minute_open else until_ms
         assert await monitor._find_last_active_ms(SAVED.cluster, tracker) == expected_ms
+
+
+@pytest.mark.parametrize(
+    "damage", [{"urls": []}, {"urls": ["no url"]}, {"lease_ms": 0}, {"name": "a b"}], ids=str
+)
+def test_file_with_an_unusable_cluster_is_rejected(damage):
+    """The node then counts as new, instead of failing at every start."""
+    document = json.loads(encode_json(SAVED))
+    document["cluster"] |= damage
+    with pytest.raises(ValueError, match=r"\$\.cluster"):
+        decode_json(json.dumps(document), Origin)

@@ -17,7 +17,8 @@ from leader.jobs.crontab.host import local_host
 from leader.jobs.crontab.scanner import CrontabScanner
 from leader.jobs.inventory.local_inventory import LocalCrontabInventory
 from leader.jobs.missed_runs.line_history import MAX_REMEMBERED_LINES, LineHistory, RememberedLine
-from leader.jobs.missed_runs.records import LINE_HISTORY_SCHEMA
+from leader.jobs.missed_runs.records import LINE_HISTORY_SCHEMA, SCHEDULE_CHECK_SCHEMA
+from leader.jobs.missed_runs.schedule_check import DueRun, MissedRunCheckpoint
 from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.node_cron import NodeCronSnapshot
@@ -355,3 +356,11 @@ def test_is_leader_line_counts_from_when_it_claims_on_all_candidates(
     cluster.run(claims_everywhere_in_minutes)
     use_is_leader(cluster, "a", is_claiming=True)
     assert notified_misses(cluster, 80 - claims_everywhere_in_minutes) == ["pay"] * is_missed
+
+
+def test_checkpoint_ignores_further_items_and_rejects_an_invalid_job() -> None:
+    """A deferred run enters the job's history, which other nodes would then reject."""
+    stored = [1, [["pay", 2, "new"]], "new"]
+    assert SCHEDULE_CHECK_SCHEMA.decode(stored) == MissedRunCheckpoint(1, (DueRun("pay", 2),))
+    with pytest.raises(ValueError, match="matching regex"):
+        SCHEDULE_CHECK_SCHEMA.decode([1, [["a b", 2]]])
