@@ -40,7 +40,7 @@ async def test_granted_claim_returns_term_tick_node_and_cluster(source, path):
     assert (request.job, request.nonce, request.gap_ms, request.wait_ms) == ("report", NONCE, 45_000, 30_000)
     assert 250_000_000 <= now_ns() - request.called_at < 30_000_000_000
     assert (request.overlaps, request.reruns_interrupted, request.election) == (True, False, "default")
-    assert request.has_catch_up  # an older guard does not say, so its call may be cron's
+    assert request.has_catch_up  # unless the caller denies it, the call may be cron's
 
 
 async def test_late_claim_needs_a_late_nonce_and_gets_the_checked_term(source, path):
