@@ -54,7 +54,7 @@ mtype = {
   no_report_while_claiming,   /* `StartRecord.report` */
   save_before_start,          /* `JobCoordinator.save_start`, `StartRecord.with_jobs` */
   check_in_term_of_claim,     /* `ScheduledRunClaimer.step` */
-  late_win_needs_leadership,  /* `ScheduledRunClaimer._decide` */
+  late_win_needs_leadership,  /* `ScheduledRunClaimer._has_won` */
   rerun_needs_run_consent,    /* `JobHistoryStore.repeatable_run` */
   rerun_needs_guard_consent,  /* `JobClaimRequest.repeats` */
   rerun_needs_scheduled_run,  /* `JobHistoryStore.repeatable_run` */

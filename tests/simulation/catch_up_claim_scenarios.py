@@ -112,7 +112,7 @@ def server_loses_a_grant_while_the_claim_is_pending() -> None:
     cluster.finish(1)
 
 
-@kills("a late claim wins after its leadership has ended", ONCE, TICK_CLAIM, " and may_win and ", " and ")
+@kills("a late claim wins after its leadership has ended", ONCE, TICK_CLAIM, "return may_win and ", "return ")
 def former_leader_finds_its_claim_on_a_majority() -> None:
     """A's claim reaches server 2 only after B's check. B then claims at 3, and at 1, which has lost data."""
     cluster = Scenario()

@@ -254,8 +254,8 @@ GATE_MUTANTS = (
     in_run_tracker(
         "a connected job counts as interrupted",
         "gate-job-outlives-its-agent",
-        "if not local.connected and now",
-        "if now",
+        "not local.connected and now",
+        "now",
     ),
     in_run_reports(
         "a failed report counts as stored",

@@ -50,9 +50,13 @@ class FormerLeaderTracker:
         """Take in each election's record, with the time at which this agent first saw that version."""
         for election, (record, seen_at) in records.items():
             old, self._records[election] = self._records.get(election, record), record
+            # Only the run ID counts. The same server gets a new replication ID with its first replica.
             is_replaced = run_id_of(old.process) != run_id_of(record.process)
-            if is_replaced and old.state is LeaseState.HELD and old.holder and old.holder.node != self._node:
-                self._former_leaders[election, old.holder.node] = _FormerLeader(seen_at)
+            # A released record still names its last holder, but that node starts nothing any more.
+            leader = old.holder if old.state is LeaseState.HELD else None
+            # This node knows its own starts, so it never waits for itself.
+            if is_replaced and leader and leader.node != self._node:
+                self._former_leaders[election, leader.node] = _FormerLeader(seen_at)
         for (election, node), former in self._former_leaders.items():
             if former.registered_at is None:
                 former.registered_at = registered_at(node, run_id_of(self._records[election].process))
@@ -60,6 +64,7 @@ class FormerLeaderTracker:
     def awaited_node(self, election: str, called_at: Instant, now: Instant) -> str:
         """Return a former leader that may have started the run of a call without this node knowing, or ""."""
         for (its_election, node), former in self._former_leaders.items():
+            # Until its next lookup, the former leader may have served its own call on the old server.
             may_have_started = called_at < former.replaced_at + self._lookup_delay_ns
             has_restored = former.registered_at is not None and now - former.registered_at >= self._restore_ns
             if its_election == election and may_have_started and not has_restored:

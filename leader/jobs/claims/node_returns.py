@@ -29,11 +29,13 @@ class NodeReturnTracker:
         # While this agent was cut off or frozen, all others looked silent.
         if not has_majority or now - self._sampled_at > self._report_timeout_ns:
             self._observing_since = now
+        # Forget the nodes that have been silent for long, or the names of replaced machines would pile up.
         self._alive_at = {
             node: at for node, at in self._alive_at.items() if now - at < MAX_TRACKED_SILENCE_NS
         }
         self._alive_at.update(dict.fromkeys(alive, now))
         if has_majority:
+            # A node that the previous sample lacked was absent at that time. The others keep their times.
             self._absent_at = {node: self._absent_at.get(node, self._sampled_at) for node in alive}
         else:
             # No report can be stored, so even a live node counts as absent.

@@ -255,9 +255,10 @@ class JobRunTracker:
             if now - seen_at <= RECONNECT_TIMEOUT_NS
         }
         for local in tuple(self._local_runs.values()):
-            if local.run.job in self.delayed_reports:
-                continue
-            if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
+            # A guard that was killed never reconnects. One that polls renews `disconnected_at` each second.
+            is_gone = not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS
+            # The guard may have reconnected, but its request still waits for the lookup of its user.
+            if is_gone and local.run.job not in self.delayed_reports:
                 del self._local_runs[local.run.nonce]
                 self._interrupt(local.run, local.since, local.disconnected_at)
         # After a restart, running jobs need time to reconnect. A run that is wrongly marked as interrupted
