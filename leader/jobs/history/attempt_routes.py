@@ -11,9 +11,10 @@ from leader.http_server.request_body import BadRequestError, JsonRequestBody, va
 from leader.http_server.router import FeatureRoutes
 from leader.jobs.claims.responses import job_error_response, with_flag
 from leader.jobs.history.retry_rules import RetryConditions, retry_denial_reason
-from leader.jobs.history.run_control import MAX_ATTEMPTS, JobRunControl
+from leader.jobs.history.run_control import JobRunControl
 from leader.jobs.history.store import JobHistoryStore
 from leader.model.job_history import JobHistoryEntry
+from leader.model.run_details import MAX_ATTEMPTS
 from leader.model.runs import RunRecord, RunState
 
 RunHandler = Callable[[RunRecord, JsonRequestBody], HttpResponse]

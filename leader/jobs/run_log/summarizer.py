@@ -11,6 +11,7 @@ from leader.base.durations import MINUTE_S, SECOND_MS
 from leader.base.scheduling import run_in_slices, wait_for_event
 from leader.base.steps import collect
 from leader.base.validators import require_timestamp_ms
+from leader.jobs.history.records import split_record_key
 from leader.jobs.history.store import JobHistoryStore
 from leader.jobs.run_log.coverage import gaps_before
 from leader.jobs.run_log.database import Connection, LogUnavailableError
@@ -132,8 +133,7 @@ class DaySummarizer:
                 jobs[run.job].add_other(slot, run.entry.shown_state, is_failure=run.entry.is_failure)
 
         def finish(job: str) -> tuple[str, bytes]:
-            name, _, election = job.partition(":")
-            recent = self._histories.get((name, election)).runs
+            recent = self._histories.get(split_record_key(job)).runs
             return job, jobs[job].final_marks(run.duration_ms for run in recent if run.state == RunState.DONE)
 
         await run_in_slices(collect(add_unwritten, unwritten), owner=self)

@@ -87,7 +87,7 @@ def test_run_on_a_dead_node_is_shown_as_interrupted() -> None:
 def test_largest_job_history_fits_into_a_record() -> None:
     """Otherwise a write could fail."""
     states = ["running"] * 2 * MAX_RUNNING_RUNS + ["done", "failed", "disabled"] * 20
-    large = 2**63
+    large = 2**63 - 1
     runs = (
         JobHistoryEntry(f"{n:064}", state, "n" * 64, large, 10**14, large, large, 255, 10**8, streak=large)
         for n, state in enumerate(states)

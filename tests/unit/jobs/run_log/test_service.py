@@ -1,7 +1,7 @@
 """Recording, copying and fetching between nodes, with real files."""
 
 import asyncio
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from random import Random
 
 import pytest
@@ -33,7 +33,7 @@ def long_timeouts(monkeypatch):
 
 def request(**fields) -> OutputRequest:
     """Return root's request for the start of the output of `KEY`."""
-    return OutputRequest(*KEY, clock.wall_ms(), 1, 0, "root")._replace(**fields)
+    return replace(OutputRequest(*KEY, clock.wall_ms(), 1, 0, "root"), **fields)
 
 
 def entry(state: str, tick_ms: int = 1000) -> JobHistoryEntry:

@@ -1,0 +1,133 @@
+"""The stored formats of the job tables: what their decoders ignore, clean and reject."""
+
+import json
+
+import pytest
+
+from leader.jobs.history.daily_totals import DayTotals, JobDailyTotals
+from leader.jobs.history.disable_carry_over import DISABLED_LINE_SCHEMA
+from leader.jobs.history.durations import COMMAND_DURATION_SCHEMA
+from leader.jobs.history.records import (
+    DISABLE_ALL_SCHEMA,
+    DISABLE_SCHEMA,
+    HISTORY_SCHEMA,
+    OUTPUT_DELETION_SCHEMA,
+    OUTPUT_SCHEMA,
+    decode_run,
+    split_record_key,
+)
+from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
+from leader.jobs.history.tickets import TICKET_SCHEMA
+from leader.jobs.history.trend_file import decode_totals
+from leader.model.gap import MAX_GAP_MS
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.runs import RunState
+
+RUN = ["id", "failed", "web1", 1, 2, 3, 4, 5, 6, True, 7]
+ENTRY = JobHistoryEntry("id", RunState.FAILED, "web1", 1, 2, 3, 4, 5, 6, in_crontab=True, streak=7)
+DISABLE = [1, 2, "why", "root", "web1"]
+DETAILS = ["id", 2, True, "time-limit", 3, True]
+TICKET = {"nonce": "id", "stage": "queued", "blocker": "dump", "lock": "backup:default"}
+NEW = {"added": "later"}
+
+
+def changed(row: list, index: int, value: object) -> list:
+    """Return a copy of the row with one item replaced."""
+    return [*row[:index], value, *row[index + 1 :]]
+
+
+@pytest.mark.parametrize(
+    ("schema", "stored", "newer"),
+    [
+        (HISTORY_SCHEMA, ["a", "b", [RUN], 1, 2, 3, 4], ["a", "b", [[*RUN, NEW]], 1, 2, 3, 4, NEW]),
+        (DISABLE_SCHEMA, DISABLE, [*DISABLE, NEW]),
+        (DISABLE_ALL_SCHEMA, [DISABLE, False], [[*DISABLE, NEW], False, NEW]),
+        (DISABLED_LINE_SCHEMA, [1, "abc"], [1, "abc", NEW]),
+        (OUTPUT_SCHEMA, [RUN, "root", True, "YWJj"], [[*RUN, NEW], "root", True, "YWJj", NEW]),
+        (OUTPUT_DELETION_SCHEMA, [1, ["id"]], [1, ["id"], NEW]),
+        (RUN_DETAILS_SCHEMA, [DETAILS], [[*DETAILS, NEW]]),
+        (TICKET_SCHEMA, [TICKET], [NEW | TICKET]),
+    ],
+    ids=lambda value: getattr(value, "name", ""),
+)
+def test_further_items_and_names_are_ignored(schema, stored, newer) -> None:
+    """A reader would delete a record that it rejects. Written again, it has the format that 0.9 reads."""
+    assert json.dumps(schema.encode(schema.decode(newer))) == json.dumps(stored)
+
+
+def test_history_items_become_the_fields_in_their_order() -> None:
+    """The state is the enum's member, which some rules compare by identity."""
+    history = HISTORY_SCHEMA.decode(["a", "b", [RUN], 1, 2, 3, 4])
+    assert history == JobHistory(("a", "b"), (ENTRY,), 1, 2, 3, 4)
+    assert history.runs[0].state is RunState.FAILED
+
+
+@pytest.mark.parametrize(
+    ("index", "valid", "invalid"),
+    [
+        (0, "a", "a b"),
+        (1, "skipped", "exploded"),
+        (2, "a", "\x1b[2J"),
+        (3, 0, -1),
+        (4, 10**14, 10**15),
+        (5, 2**63 - 1, 2**63),
+        (6, 0, True),
+        (7, 255, 256),
+        (7, 0, -1),
+        (8, -1, -2),
+        (8, MAX_GAP_MS, MAX_GAP_MS + 1),
+        (10, 0, "1"),
+    ],
+)
+def test_run_is_rejected_if_an_item_is_out_of_range(index: int, valid: object, invalid: object) -> None:
+    """Its names reach terminals, and its numbers are used as times."""
+    assert decode_run(changed(RUN, index, valid))[index] == valid
+    with pytest.raises((ValueError, KeyError)):
+        decode_run(changed(RUN, index, invalid))
+
+
+@pytest.mark.parametrize(
+    ("schema", "stored"),
+    [
+        (HISTORY_SCHEMA, ["a", "b", [RUN[:-1]], 1, 2, 3, 4]),
+        (HISTORY_SCHEMA, ["a", "b", [RUN] * 131, 1, 2, 3, 4]),
+        (HISTORY_SCHEMA, ["a:", "b", [], 1, 2, 3, 4]),
+        (HISTORY_SCHEMA, ["a", "b", [], 1, 2, 3, -1]),
+        (OUTPUT_SCHEMA, [RUN, "root", True, "not base64"]),
+        (COMMAND_DURATION_SCHEMA, -1),
+        (RUN_DETAILS_SCHEMA, [changed(DETAILS, 1, 10_000)]),
+        (RUN_DETAILS_SCHEMA, [changed(DETAILS, 3, "x" * 25)]),
+        (RUN_DETAILS_SCHEMA, [changed(DETAILS, 4, -1)]),
+        (RUN_DETAILS_SCHEMA, [changed(DETAILS, 4, 2**53 + 1)]),
+        (TICKET_SCHEMA, [{"lock": "a:b:c"}]),
+    ],
+    ids=lambda value: getattr(value, "name", ""),
+)
+def test_incomplete_or_oversized_value_is_rejected(schema, stored) -> None:
+    """The limits ensure that a record still fits when it is written again."""
+    with pytest.raises((ValueError, LookupError)):
+        schema.decode(stored)
+
+
+def test_control_characters_are_replaced_instead_of_losing_the_record() -> None:
+    """A disable must still end on time, and an output must still be readable."""
+    disable = DISABLE_SCHEMA.decode([1, 2, "a\x1b\udc80", "b\n", "web1"])
+    assert (disable.until_ms, disable.reason, disable.user) == (2, "a??", "b?")
+    assert OUTPUT_SCHEMA.decode([RUN, "b\n", False, ""]).user == "b?"
+
+
+def test_trend_totals_ignore_further_items() -> None:
+    """Otherwise a downgrade would lose a month of totals."""
+    text = json.dumps([[[9, 1, 2, 3, 4, 5, 6]], [[*RUN, NEW]], 7, 8, NEW])
+    assert decode_totals(text) == JobDailyTotals({9: DayTotals(1, 2, 3, 4, 5)}, (ENTRY,), 7, 8)
+
+
+@pytest.mark.parametrize("text", ["", "{}", "[[],[],7]", "[[[9,-1]],[],7,8]", '[[],[["id"]],7,8]'])
+def test_damaged_trend_totals_are_empty(text: str) -> None:
+    """They then start again."""
+    assert decode_totals(text) == JobDailyTotals()
+
+
+def test_record_key_splits_into_job_and_election() -> None:
+    """Neither name can contain a colon."""
+    assert split_record_key("backup:default") == ("backup", "default")
