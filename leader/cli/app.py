@@ -1,14 +1,14 @@
 """Build and run the typer application with a chosen subset of the commands."""
 
 import gc
-import importlib
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
+from importlib import import_module
 from typing import Any
 
 import typer.main
+from typer._completion_classes import FishComplete
 from typer.core import TyperArgument, TyperCommand
 
-from leader import __version__
 from leader.cli import COMMANDS
 from leader.errors import UsageError
 
@@ -92,18 +92,33 @@ def format_usage_error(error: typer.TyperException, help_hint: str) -> str:
     return f"{text} See {help_hint}" if text.endswith("?") else f"{text.rstrip('.')}: see {help_hint}"
 
 
-def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's internal command type
-    """Build the typer application with only the named commands."""
+def print_completions(line: str) -> None:
+    """Print what may complete a shell's `line`, one to a line, with any help after a tab.
+
+    Typer's own output would take the help for rich's markup, and wrap it.
+    """
+    command = build(COMMANDS, imported=line.split()[1:2])
+    completer = FishComplete(command, {}, "leader", "")  # it reads the line from the environment too
+    for item in completer.get_completions(*completer.get_completion_args()):
+        print(f"{item.value}\t{item.help}" if item.help else item.value)
+
+
+def build(names: Iterable[str], imported: Container[str] = COMMANDS) -> Any:  # noqa: ANN401 - typer's type
+    """Build the typer application with only the named commands.
+
+    A command that is not in `imported` has only its name and summary. That suffices to complete it, and
+    importing all commands would take a second for each Tab.
+    """
     app = typer.Typer(
         name="leader",
         rich_markup_mode=None,
-        add_completion=False,  # typer's starts Python on each key press; ours is generated (leader/manual)
+        add_completion=False,  # the packages install the scripts of `manual/completions.py`
         context_settings={"help_option_names": ["-h", "--help"]},
     )
     app.callback()(top_level)
     for name in names:
         module, short_help = COMMANDS[name]
-        command = getattr(importlib.import_module(module), name.replace("-", "_"))
+        command = getattr(import_module(module), name.replace("-", "_")) if name in imported else lambda: None
         if isinstance(command, typer.Typer):
             for subcommand in command.registered_commands:
                 subcommand.cls = PlainHelpCommand
@@ -113,16 +128,6 @@ def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's internal comma
     return typer.main.get_command(app)
 
 
-def show_version(requested: bool) -> None:
-    """Print the version and exit if --version was given."""
-    if requested:
-        typer.echo(f"leader {__version__}")
-        raise typer.Exit
-
-
-def top_level(
-    version: bool = typer.Option(
-        False, "--version", help="Print the version.", callback=show_version, is_eager=True
-    ),
-) -> None:
+# `run` in `main.py` answers --version, so the option is declared only for the manual and completion.
+def top_level(version: bool = typer.Option(False, "--version", help="Print the version.")) -> None:
     """A leader election agent without Kubernetes."""  # noqa: D401 - the first line of `leader --help`

@@ -1,32 +1,53 @@
 """Completion in real bash, zsh and fish: commands, options, files and names from the agent."""
 
 import os
-import shlex
+import re
 import shutil
-import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from leader.api.job_control import fetch_annotations
+from leader.guards.crontab_shell import current_user
 from leader.manual.__main__ import main
 from leader.model.gap import DEFAULT_GAP_MS
-from tests.e2e.terminal import on_terminal
+from tests.e2e.terminal import Terminal, on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
-from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.inventories import CrontabTree
 from tests.support.job_api import run_job
 from tests.support.polling import until
 
 pytestmark = [pytest.mark.xdist_group("completions"), pytest.mark.needs("zsh", "fish")]
 
-Complete = Callable[[str], set[str]]
-BASH = """
-source {file}
-COMP_WORDS=({words}) COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1)) COMP_LINE={line}
-_leader leader "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"
-printf '%s\\n' "${{COMPREPLY[@]}}"
+BIN = Path(sys.executable).parent
+CRONTAB = """LEADER_SOCKET={socket}
+SHELL={bin}/leader-once
+@yearly {user} /srv/dump a
+@yearly {user} /srv/dump b
 """
+"""Its jobs have the short names `dump@jobs:3` and `dump@jobs:4`."""
+PROMPT = "ready>"
+SHELLS = {
+    "bash": (
+        ["--norc"],
+        "source {directory}/leader.bash",
+        """show() { printf '\\n<%s>\\n' "$READLINE_LINE"; READLINE_LINE=; }; bind -x '"\\C-t": show'""",
+    ),
+    "zsh": (
+        ["-f"],
+        "fpath=({directory} $fpath); autoload -Uz compinit && compinit -u -D",
+        """show() { printf '\\n<%s>\\n' "$BUFFER"; BUFFER= }; zle -N show; bindkey '^T' show""",
+    ),
+    "fish": (
+        ["--no-config"],
+        "source {directory}/leader.fish; function fish_prompt; echo $PS1; end",
+        """bind \\ct 'printf "\\n<%s>\\n" (commandline); commandline ""'""",
+    ),
+}
+"""Each shell's options, how it loads its script, and how Ctrl-T prints and clears the typed line."""
 
 
 @pytest.fixture(scope="module")
@@ -44,119 +65,86 @@ def node() -> Iterator[Node]:
     with quorum_of(1) as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls, STABLE_LEASE, elections=elections), "") as cluster:
             found = cluster.add("web-1")
+            tree = CrontabTree(directory / "root")
+            tree.write(CRONTAB.format(socket=found.socket, bin=BIN, user=current_user()))
+            found.environment["LEADER_CRON_ROOT"] = str(tree.root)
             found.start()
             until(lambda: found.status()["nodes"], "the node has registered")
             until(found.leads, "the node leads")
             # Without a gap the call would not wait, and one Redis timeout would fail it.
             assert run_job(found, "nightly", gap_ms=DEFAULT_GAP_MS) == "yours"
+            until(lambda: len(fetch_annotations(found.client()).short_names) == 2, "the crontab is scanned")
             yield found
 
 
-@pytest.fixture
-def environment(node: Node, tmp_path: Path) -> dict[str, str]:
-    """Return a shell environment that finds this checkout's command and the agent."""
-    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    home = {"HOME": str(tmp_path), "TERM": "xterm", "LC_ALL": "C.UTF-8"}
-    return {**home, "PATH": path, "LEADER_SOCKET": str(node.socket)}
+@pytest.fixture(scope="module", params=SHELLS)
+def shell(
+    request: pytest.FixtureRequest, directory: Path, node: Node, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Terminal]:
+    """Run an interactive shell that finds this checkout's command and the agent, beside `report.toml`."""
+    options, load, bind = SHELLS[request.param]
+    home = tmp_path_factory.mktemp("home")
+    (home / "report.toml").touch()
+    environment = {
+        "HOME": str(home),
+        "PS1": PROMPT,
+        "TERM": "xterm",
+        "LC_ALL": "C.UTF-8",
+        "PATH": f"{BIN}:{os.environ['PATH']}",
+        "LEADER_SOCKET": str(node.socket),
+    }
+    with on_terminal([shutil.which(request.param) or "", *options], environment, (200, 30)) as terminal:
+        run(terminal, f"cd; {load.format(directory=directory)}; {bind}")
+        yield terminal
 
 
-def bash(directory: Path, environment: dict[str, str], line: str) -> set[str]:
-    """Return bash's completions at the end of a line."""
-    words = " ".join(map(shlex.quote, line.split(" ")))
-    code = BASH.format(file=directory / "leader.bash", words=words, line=shlex.quote(line))
-    return _lines(["bash", "--norc", "-c", code], environment)
+def run(shell: Terminal, command: str) -> None:
+    """Run a command, and wait until the shell's line editor is back."""
+    shell.output = ""
+    shell.press(f"{command}; printf '%s-%s' has ended\n".encode())
+    until(lambda: PROMPT in shell.read().partition("has-ended")[2], "the prompt is shown")
 
 
-def fish(directory: Path, environment: dict[str, str], line: str) -> set[str]:
-    """Return fish's completions at the end of a line, without descriptions."""
-    code = f"source {directory / 'leader.fish'}; complete -C {shlex.quote(line)}"
-    return {offer.partition("\t")[0] for offer in _lines(["fish", "--no-config", "-c", code], environment)}
-
-
-def _lines(command: list[str], environment: dict[str, str]) -> set[str]:
-    done = subprocess.run(
-        command, env=environment, cwd=PROJECT, capture_output=True, text=True, timeout=30, check=True
-    )
-    assert not done.stderr
-    return set(done.stdout.split("\n")) - {""}
-
-
-@pytest.fixture(params=[bash, fish])
-def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[str, str]) -> Complete:
-    """Return a function that completes a line in bash or fish."""
-    return lambda line: set(request.param(directory, environment, line))
+def complete(shell: Terminal, typed: str) -> str:
+    """Type a line and Tab, and return what the line has become."""
+    shell.output = ""
+    shell.press(f"{typed}\t\x14".encode())
+    return until(lambda: re.search(r"\n<(.*?) ?>", shell.read()), "the line is printed")[1]
 
 
 @pytest.mark.parametrize(
-    ("line", "offers"),
+    ("typed", "rest"),
     [
-        ("leader st", {"status", "step-down"}),
-        ("leader config ", {"check", "show", "set", "unset", "init", "test-alert"}),
-        ("leader config set jobs.u", {"jobs.users"}),
-        ("leader config init --f", {"--force"}),
-        ("leader job run --ss", {"--ssh"}),
-        ("leader once report --ov", {"--overlap"}),
-        ("leader once report --overlap ", {"allow", "skip", "wait"}),
-        ("leader agent --log ", {"text", "json"}),
-        ("leader agent --config pyproject.t", {"pyproject.toml"}),
-        ("leader status r", {"reports", "roll-up"}),
-        ("leader once x --election d", {"default"}),
-        ("leader step-down --to w", {"web-1"}),
-        ("leader forget ", {"web-1"}),
-        ("leader job ", {"logs", "run", "runs", "stop", "disable", "enable", "clear", "catch-up"}),
-        ("leader job logs ", {"nightly"}),
-        ("leader pause --reason ", set()),
+        ("leader he", "alth"),
+        ("leader config ini", "t"),
+        ("leader job run --ss", "h"),
+        ("leader once x --overlap sk", "ip"),
+        ("leader once x --overlap=sk", "ip"),
+        ("leader pause --reason 'a b' --dr", "ain"),
+        ("leader status rep", "orts"),
+        ("leader forget ", "web-1"),
+        ("leader job logs ni", "ghtly"),
+        ("leader job logs dump@", "jobs:"),
+        ("leader job logs dump@jobs:4", ""),
+        ("leader agent --config rep", "ort.toml"),
+        ("leader agent --config=rep", "ort.toml"),
+        ("leader doctor rep", "ort.toml"),
+        ("leader run reports -- mkdi", "r"),
+        ("leader once job --gap 30s -- cat rep", "ort.toml"),
     ],
 )
-def test_bash_and_fish_offer_exactly_the_valid_completions(
-    complete: Complete, line: str, offers: set[str]
-) -> None:
-    """These are commands, options, option values, files, elections and nodes."""
-    # The scripts give the agent 500 ms, and offer no names after that. A wrong offer fails at once.
-    assert (until(lambda: complete(line), "there is a completion") if offers else complete(line)) == offers
+def test_tab_completes_the_word(shell: Terminal, typed: str, rest: str) -> None:
+    """These are commands, options, their values, names from the agent, files, and a wrapped command."""
+    # The agent has 500 ms, and no names are offered after that.
+    until(lambda: complete(shell, typed) == typed + rest, f"{typed!r} is completed with {rest!r}")
 
 
-@pytest.mark.parametrize("line", ["leader run reports -- mkd", "leader once job --gap 30s -- mkd"])
-def test_program_name_is_completed_after_double_dash(complete: Complete, line: str) -> None:
-    """It is completed like any other command in the shell."""
-    assert "mkdir" in complete(line)
-
-
-def test_completion_without_agent_omits_names_and_prints_no_error(
-    complete: Complete, environment: dict[str, str]
-) -> None:
+def test_completion_without_agent_omits_names_and_prints_no_error(shell: Terminal, node: Node) -> None:
     """An error would garble the line that is being typed."""
-    environment["LEADER_SOCKET"] = "/nowhere.sock"
-    assert complete("leader status r") == set()
-    assert complete("leader status --j") == {"--json"}
-
-
-@pytest.mark.parametrize(
-    ("typed", "completed"),
-    [
-        ("leader he", "leader health"),
-        ("leader config ini", "leader config init"),
-        ("leader once x --overlap sk", "leader once x --overlap skip"),
-        ("leader status rep", "leader status reports"),
-        ("leader job logs ni", "leader job logs nightly"),
-        ("leader step-down --to w", "leader step-down --to web-1"),
-        ("leader agent --config pyproject.t", "leader agent --config pyproject.toml"),
-        ("leader run -- mkdi", "leader run -- mkdir"),
-    ],
-)
-def test_zsh_completes_line_on_tab(
-    directory: Path, environment: dict[str, str], typed: str, completed: str
-) -> None:
-    """Ctrl-X is bound to print the completed line."""
-    keys = [
-        f"fpath=({directory} $fpath)",
-        "autoload -Uz compinit && compinit -u -D",
-        "show() { print; print -r -- \"<$BUFFER>\"; BUFFER= }; zle -N show; bindkey '^X' show",
-        "print ready; PS1='% '",
-    ]
-    with on_terminal([shutil.which("zsh") or "", "-f"], environment) as terminal:
-        for line in keys:
-            terminal.press(line.encode() + b"\n")
-        terminal.shows("\nready")
-        terminal.press(typed.encode() + b"\t\x18")
-        terminal.shows(f"<{completed}")
+    run(shell, "export LEADER_SOCKET=$HOME/none.sock")
+    try:
+        assert complete(shell, "leader status --j") == "leader status --json"
+        assert complete(shell, "leader status def") == "leader status def"
+        assert "none.sock" not in shell.output
+    finally:
+        run(shell, f"export LEADER_SOCKET={node.socket}")

@@ -12,6 +12,7 @@ from leader.manual.tree import read_tree
     ("asked", "same"),
     [
         (["help"], ["--help"]),
+        (["help", "-h"], ["-h"]),
         (["help", "once"], ["once", "--help"]),
         (["help", "config", "init"], ["config", "init", "-h"]),
     ],
