@@ -20,12 +20,11 @@ PROTECTION_INTERVAL_NS = 10 * MINUTE_NS
 
 @immutable
 class JobRunLivenessEvidence:
-    """The data for deciding whether job runs are still alive: local run IDs, live nodes and cached runs."""
+    """The data for deciding whether job runs are still alive: local run IDs and live nodes."""
 
     local_nonces: Collection[str]
     alive: Collection[str]
     recently_seen: Collection[str]
-    is_cached: Callable[[RunRecord], bool]
     delayed_jobs: Collection[str] = ()
     """The jobs about which a local client's report is waiting for a user or group lookup."""
     silent_for_ns: Callable[[str], int] = lambda _node: 0
@@ -143,6 +142,4 @@ class JobHistoryMaintainer:
     def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
         if run.node == self._node:
             return liveness.is_orphan(key[0], run.nonce)
-        # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.
-        is_forgotten = not run.is_recorded_by_its_node and not liveness.is_cached(run.to_record(key))
-        return self._leads(key[1]) and (is_forgotten or run.node not in liveness.recently_seen)
+        return self._leads(key[1]) and run.node not in liveness.recently_seen

@@ -50,7 +50,6 @@ class JobHistoryUpkeep:
             local_nonces=self._runs.local_nonces(),
             alive=self._cluster.alive(),
             recently_seen=self._cluster.recently_seen(),
-            is_cached=lambda run: self._runs.cache.find(run) is not None,
             delayed_jobs=self._runs.delayed_reports,
             silent_for_ns=self._runs.silent_for_ns,
             is_run_of_namesake=self._runs.is_run_of_namesake,

@@ -45,7 +45,7 @@ def test_cancelled_run_keeps_a_miss_that_outlasted_a_requested_stop() -> None:
 
 @pytest.mark.parametrize("later_state", ["done", "failed"])
 def test_cancelled_run_is_trimmed_and_evicted_like_a_stopped_one(later_state: str) -> None:
-    """That is how older agents see it. With another result, the two would rewrite the record forever."""
+    """That is how 0.9 does it. With another result, the two would rewrite the record forever."""
     runs = [
         run_at(1, "failed", 1),
         *(run_at(minute, "done") for minute in range(2, 15)),

@@ -122,7 +122,7 @@ async def test_fault_in_one_history_does_not_stop_upkeep_or_display_of_others() 
     runs = [run(job, RunState.INTERRUPTED) for job in ("broken", "healthy")]
     for record in runs:
         store.record(record, gap_ms=0)
-    liveness = JobRunLivenessEvidence({"n"}, {"a"}, {"a"}, lambda _: True)
+    liveness = JobRunLivenessEvidence({"n"}, {"a"}, {"a"})
     JobHistoryMaintainer(store, "a", lambda _: True).maintain(runs, lambda: liveness)
     assert store.get(HEALTHY).running
     assert [
@@ -165,7 +165,7 @@ async def test_only_the_leader_interrupts_the_run_of_a_silent_node(monkeypatch, 
     store, now_ns = history_in_memory(), clock.now_ns()
     store.record(run("healthy", RunState.RUNNING), gap_ms=45_000)
     maintainer = JobHistoryMaintainer(store, "b", lambda _: leads)
-    liveness = JobRunLivenessEvidence((), {"b"}, set(recently_seen), lambda _: True)
+    liveness = JobRunLivenessEvidence((), {"b"}, set(recently_seen))
     for elapsed_ns, expected in ((0, "running"), (ABANDON_TIMEOUT_NS + 1, state)):
         monkeypatch.setattr(clock, "now_ns", lambda elapsed_ns=elapsed_ns: now_ns + elapsed_ns)
         maintainer.maintain([], lambda: liveness)
