@@ -15,19 +15,17 @@ def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
     """Return whether this node leads and for how long that is guaranteed (rule R6 in DESIGN.md)."""
     # Rounded down, so that the answer never promises time beyond the deadline.
     remaining_ms = elector.remaining_ns(now) // MILLISECOND_NS
-    leads = remaining_ms > 0 and elector.tenure is not None
-    holder = elector.tenure.holder if leads and elector.tenure else None
-    seen = None if leads else elector.election_state.current_holder(now)
+    tenure = elector.tenure if remaining_ms > 0 else None
+    holder = tenure.holder if tenure else elector.election_state.current_holder(now)
+    is_unknown = holder is None and elector.election_state.may_have_unseen_holder(now)
     return LeadershipStatus(
         election=elector.settings.election,
         node=elector.settings.node,
-        leader=leads,
-        term=holder.term if holder else seen.term if seen else 0,
-        holder=holder.node if holder else seen.node if seen else "",
+        leader=tenure is not None,
+        term=holder.term if holder else 0,
+        holder=holder.node if holder else "",
         remaining_ms=remaining_ms,
-        unknown=""
-        if leads or seen or not elector.election_state.may_have_unseen_holder(now)
-        else NO_MAJORITY_SEEN,
+        unknown=NO_MAJORITY_SEEN if is_unknown else "",
     )
 
 

@@ -143,7 +143,7 @@ async def announce_operator_choice(
 ) -> None:
     """Tell a new leader that an operator chose it, so that it keeps leading despite a known fault.
 
-    The message is a handover from that node to itself, for compatibility with older agents.
+    The message has the form of a handover from that node to itself, which no real handover has.
     """
     announcement = HandoverAnnouncement(successor, {election: successor})
 

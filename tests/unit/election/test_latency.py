@@ -42,3 +42,8 @@ def test_histogram_includes_all_samples_since_startup() -> None:
 def test_histogram_bucket_includes_its_upper_bound() -> None:
     """The bound means "at most", as in Prometheus."""
     assert dict(stats_of(1_000_000).histogram.at_most)[0.001] == 1
+
+
+def test_recent_round_trips_are_limited_and_newest_last() -> None:
+    """The status draws them as a graph."""
+    assert stats_of(3, 1, 2).last_ns(2) == [1, 2]

@@ -2,7 +2,12 @@
 
 from collections.abc import Sequence
 
-from leader.election.notifications import MAX_PENDING, LeaseNotificationBatcher, ReceivedNotification
+from leader.election.notifications import (
+    BATCH_DELAY_S,
+    MAX_PENDING,
+    LeaseNotificationBatcher,
+    ReceivedNotification,
+)
 from leader.election.rules.calls import (
     LeaseHolder,
     LeaseRecord,
@@ -11,7 +16,9 @@ from leader.election.rules.calls import (
     PublishedLeaseRecord,
 )
 from tests.rules.driver import Driver, held, released
-from tests.support.polling import eventually
+from tests.unit.election.virtual_time import in_virtual_time, settle, sleep_ms
+
+BATCH_DELAY_MS = BATCH_DELAY_S * 1000
 
 
 class BatcherHarness:
@@ -47,6 +54,7 @@ class BatcherHarness:
         self.batcher.put(instance, PublishedLeaseRecord(election, record))
 
 
+@in_virtual_time
 async def test_release_to_this_node_or_to_nobody_is_delivered_immediately() -> None:
     """In both cases this node may be the next leader."""
     harness = BatcherHarness()
@@ -55,19 +63,22 @@ async def test_release_to_this_node_or_to_nobody_is_delivered_immediately() -> N
     assert harness.batches == [[1], [2]]
 
 
+@in_virtual_time
 async def test_notifications_about_other_nodes_are_batched() -> None:
     """Another node renews and releases to a third node, which takes over."""
     harness = BatcherHarness()
     harness.put(1, LeaseState.HELD)
     harness.put(2, LeaseState.RELEASED, "c")
     harness.put(3, LeaseState.HELD)
+    await sleep_ms(BATCH_DELAY_MS - 1)
     assert harness.batches == []
-    await eventually(lambda: bool(harness.batches))
-    assert harness.batches == [[1, 2, 3]]
+    await sleep_ms(2)
     harness.put(4, LeaseState.HELD)
-    await eventually(lambda: len(harness.batches) > 1)
+    await sleep_ms(BATCH_DELAY_MS + 1)
+    assert harness.batches == [[1, 2, 3], [4]]
 
 
+@in_virtual_time
 async def test_urgent_notification_flushes_pending_batch_in_order() -> None:
     """A server publishes its changes in order, and they are delivered in that order."""
     harness = BatcherHarness()
@@ -76,6 +87,7 @@ async def test_urgent_notification_flushes_pending_batch_in_order() -> None:
     assert harness.batches == [[1, 2]]
 
 
+@in_virtual_time
 async def test_pending_notifications_are_bounded() -> None:
     """A server that publishes endlessly cannot fill the memory."""
     harness = BatcherHarness()
@@ -85,6 +97,7 @@ async def test_pending_notifications_are_bounded() -> None:
     harness.batcher.close()
 
 
+@in_virtual_time
 async def test_only_release_to_another_node_is_reported_as_handover() -> None:
     """The changes that follow do not concern this node. The same release from other servers counts once."""
     harness = BatcherHarness()
@@ -98,6 +111,7 @@ async def test_only_release_to_another_node_is_reported_as_handover() -> None:
     harness.batcher.close()
 
 
+@in_virtual_time
 async def test_handover_is_not_reported_while_releasing_node_holds_another_election() -> None:
     """A node that holds several elections on a server may name a different successor for each."""
     harness = BatcherHarness("other")
@@ -115,6 +129,7 @@ async def test_handover_is_not_reported_while_releasing_node_holds_another_elect
     harness.batcher.close()
 
 
+@in_virtual_time
 async def test_notifications_for_unknown_elections_are_dropped() -> None:
     """Anyone with the password can publish endlessly, under any name."""
     harness = BatcherHarness()
@@ -125,6 +140,7 @@ async def test_notifications_for_unknown_elections_are_dropped() -> None:
     assert harness.handovers == []
 
 
+@in_virtual_time
 async def test_other_nodes_renewal_is_delivered_immediately_and_own_renewal_dropped():
     """A follower counts the lease from the renewal. The leader gets the same record in its reply."""
     follower, leader = BatcherHarness(), BatcherHarness()
@@ -135,3 +151,51 @@ async def test_other_nodes_renewal_is_delivered_immediately_and_own_renewal_drop
     leader.batcher.put("x", PublishedLeaseRecord("default", held(50, holder)))
     leader.batcher.put("x", PublishedLeaseRecord("default", released(51, holder)))
     assert leader.batches == [[51]]
+
+
+@in_virtual_time
+async def test_renewals_of_several_elections_share_a_batch_without_a_delay() -> None:
+    """One heartbeat renews them all. If some are missing, the rest follows the pending I/O."""
+    harness = BatcherHarness("other")
+    for node in harness.nodes.values():
+        node.answer("x", held(1, LeaseHolder("a", "1", 7)))
+    harness.put(2, LeaseState.HELD)
+    harness.put(3, LeaseState.HELD, election="other")
+    harness.put(4, LeaseState.HELD)
+    assert harness.batches == [[2, 3]]
+    await settle()
+    assert harness.batches == [[2, 3], [4]]
+
+
+@in_virtual_time
+async def test_leader_drops_only_its_own_renewals() -> None:
+    """Its first grant on server z is news, and so is another holder's renewal there."""
+    harness = BatcherHarness()
+    leader = harness.nodes["default"]
+    holder = leader.lead()
+    leader.answer("z", held(1))
+    harness.batcher.put("z", PublishedLeaseRecord("default", held(2)))
+    harness.batcher.put("z", PublishedLeaseRecord("default", held(3, holder)))
+    await sleep_ms(BATCH_DELAY_MS + 1)
+    assert harness.batches == [[2], [3]]
+
+
+@in_virtual_time
+async def test_only_other_elections_of_the_releasing_node_hold_back_the_handover_report() -> None:
+    """The released lease itself still shows as held. One other lease among several elections is enough."""
+    harness = BatcherHarness("other", "third")
+    harness.nodes["default"].answer("x", held(1, LeaseHolder("a", "1", 7)))
+    harness.put(2, LeaseState.RELEASED, "c")
+    harness.nodes["other"].answer("x", held(1, LeaseHolder("a", "1", 8)))
+    harness.put(3, LeaseState.RELEASED, "c", term=9)
+    assert harness.handovers == [2]
+
+
+@in_virtual_time
+async def test_closed_batcher_delivers_nothing() -> None:
+    """The agent is shutting down."""
+    harness = BatcherHarness()
+    harness.put(1, LeaseState.HELD)
+    harness.batcher.close()
+    await sleep_ms(BATCH_DELAY_MS + 1)
+    assert harness.batches == []

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from leader.base.files import replace
-from leader.election.rules.calls import LeaseHolder, QuorumCompatibilityKey
+from leader.election import store as store_module
+from leader.election.rules.calls import MAX_TERM, LeaseHolder, QuorumCompatibilityKey
 from leader.election.rules.resume import LeaseResumeScope
-from leader.election.store import ResumableLeaseStore, TermStore, directory_id
+from leader.election.store import ResumableLeaseStore, TermStore, directory_id, machine_id, make_directory
 from leader.errors import ConfigurationError, TermPersistenceError
 
 HELD = (LeaseHolder("a", "first", 7),)
@@ -40,9 +41,17 @@ def test_lower_term_never_replaces_a_higher_one(tmp_path: Path) -> None:
     assert TermStore(tmp_path, "c").highest("default") == 41
 
 
-def test_corrupt_term_file_prevents_startup_and_names_remedy(tmp_path: Path) -> None:
+@pytest.mark.parametrize("term", [0, MAX_TERM])
+def test_lowest_and_highest_valid_term_are_read(tmp_path: Path, term: int) -> None:
+    """An operator may have restored the file as plain JSON."""
+    (tmp_path / "terms.json").write_text(json.dumps({"c": {"default": term}}))
+    assert TermStore(tmp_path, "c").highest("default") == term
+
+
+@pytest.mark.parametrize("term", ["many", 1.5, -1, MAX_TERM + 1])
+def test_corrupt_term_file_prevents_startup_and_names_remedy(tmp_path: Path, term: object) -> None:
     """A guessed term could repeat an earlier one, so an operator must decide."""
-    (tmp_path / "terms.json").write_text('{"c": {"default": "many"}}')
+    (tmp_path / "terms.json").write_text(json.dumps({"c": {"default": term}}))
     with pytest.raises(ConfigurationError, match="restore it from a backup"):
         TermStore(tmp_path, "c")
 
@@ -55,10 +64,11 @@ def no_space(*_: object) -> int:
 def test_term_save_on_full_disk_raises_and_keeps_previous_term(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A term that cannot be written is not claimed."""
+    """A term that cannot be written is not claimed. A term that is saved already needs no write."""
     store = TermStore(tmp_path, "c")
     store.save("default", 41)
     monkeypatch.setattr(os, "pwrite", no_space)
+    store.save("default", 41)
     with pytest.raises(TermPersistenceError, match="claims no leadership"):
         store.save("default", 42)
     assert TermStore(tmp_path, "c").highest("default") == 41
@@ -137,3 +147,71 @@ def test_hook_terms_survive_configuration_change(tmp_path: Path) -> None:
         after = ResumableLeaseStore(tmp_path, moved, ["default"])
         assert (after.load(), after.hook_terms) == ({}, {"default": HELD[0].term})
     assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {}
+
+
+def test_only_terms_are_synced_to_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Terms must survive a power cut (R9). Syncing the holders would only delay a hand-over."""
+    for sync in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, sync, no_space)
+    ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).save("default", HELD)
+    with pytest.raises(TermPersistenceError):
+        TermStore(tmp_path, "c").save("default", 41)
+
+
+def test_holder_whose_save_failed_is_not_saved_by_a_later_write(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The elector would release it without erasing it first (R4)."""
+    store = ResumableLeaseStore(tmp_path, resume_scope(tmp_path))
+    store.save("default", ())
+    with monkeypatch.context() as full, pytest.raises(OSError, match="No space"):
+        full.setattr(os, "pwrite", no_space)
+        store.save("default", HELD)
+    store.save("reports", HELD)
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {"reports": HELD}
+
+
+def test_loaded_holders_stay_in_the_file(tmp_path: Path) -> None:
+    """The agent may crash again before it has resumed them."""
+    ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).save("default", HELD)
+    for _ in range(2):
+        assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {"default": HELD}
+
+
+def test_hook_term_of_one_election_survives_without_any_holder(tmp_path: Path) -> None:
+    """Its `on_lost` is still due after two crashes, although the other election's is not."""
+    hooked = ["default", "reports"]
+    ResumableLeaseStore(tmp_path, resume_scope(tmp_path), hooked).save_hooks("default", 7)
+    for _ in range(2):
+        store = ResumableLeaseStore(tmp_path, resume_scope(tmp_path), hooked)
+        assert (store.load(), store.hook_terms) == ({}, {"default": 7, "reports": 0})
+
+
+@pytest.mark.parametrize(("content", "expected"), [("abc", "abc"), ("", os.uname().nodename)])
+def test_machine_id_falls_back_to_the_host_name(monkeypatch, content: str, expected: str) -> None:
+    """Many containers have no `/etc/machine-id`."""
+    monkeypatch.setattr(store_module, "read_stripped", lambda _path: content)
+    assert machine_id() == expected
+
+
+def test_new_directory_gets_its_mode_and_an_existing_one_keeps_its_own(tmp_path: Path) -> None:
+    """Missing parents are created too. No usual umask gives this mode."""
+    path = tmp_path / "parent" / "state"
+    for mode in (0o751, 0o700):
+        make_directory(path, mode)
+        assert path.stat().st_mode & 0o777 == 0o751
+
+
+def test_directory_that_cannot_be_created_prevents_startup(tmp_path: Path) -> None:
+    """A file is in the way."""
+    (tmp_path / "state").touch()
+    with pytest.raises(ConfigurationError, match="cannot be created"):
+        make_directory(tmp_path / "state", 0o700)
+
+
+def test_world_writable_directory_prevents_startup(tmp_path: Path) -> None:
+    """Any user could plant a holder file there."""
+    (tmp_path / "state").mkdir()
+    (tmp_path / "state").chmod(0o777)
+    with pytest.raises(ConfigurationError, match="everybody may write"):
+        make_directory(tmp_path / "state", 0o700)

@@ -1,165 +1,181 @@
-"""The worker for one Redis server: registry reads, and which requests carry the registration."""
-
-import asyncio
-from collections import Counter
-from collections.abc import Sequence
-from dataclasses import replace
+"""The worker for one Redis server: its batches, the server's health, registrations and registry reads."""
 
 import pytest
 
-from leader.base.event_bus import AgentEventBus
-from leader.election.heartbeat import HeartbeatSender
+from leader.base import clock
+from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
-    HeartbeatReply,
     LeaseHolder,
     LeaseRecordVersion,
     LeaseRequest,
     ObserveLease,
-    QuorumCompatibilityKey,
-    RawNodeRegistryEntry,
     ReleaseLease,
     TakeLease,
 )
-from leader.election.rules.events import ElectorEvent
-from leader.election.worker import (
-    DEREGISTRATION,
-    NodeRegistryReadRotation,
-    RedisElectionWorker,
-    RedisElectionWorkerContext,
-)
-from leader.redis_client.client import RedisServerClient
-from leader.redis_client.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
-from tests.support.polling import eventually
+from leader.election.rules.events import LeaseReplyReceived, LeaseRequestUnanswered
+from leader.election.wire import REMOVE_REGISTRATION
+from leader.election.worker import responding_workers
+from tests.rules.driver import HEARTBEAT_MS, LEASE_MS
+from tests.unit.election.virtual_time import elapsed_ms, in_virtual_time, settle, sleep_ms, stall_until
+from tests.unit.election.workers import PREFETCH, REFUSAL, REGISTRATION, TIMEOUT, RunningWorkers
 
-HOUR_NS = 3600 * 10**9
-OBSERVE = LeaseRequest("default", "n", 0, ObserveLease())
 HOLDER = LeaseHolder("a", "a-1", 7)
-RELEASE = LeaseRequest("default", "n", 0, ReleaseLease(HOLDER))
-CLAIM = LeaseRequest("default", "n", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000))
+OBSERVE = LeaseRequest("default", "n1", 0, ObserveLease())
+OBSERVE_REPORTS = LeaseRequest("reports", "n2", 0, ObserveLease())
+RELEASE = LeaseRequest("default", "n3", 0, ReleaseLease(HOLDER))
+CLAIM = LeaseRequest("default", "n4", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000))
 EXTENSION = LeaseRequest(
-    "default", "n", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000, incumbent=True)
+    "default", "n5", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000, incumbent=True)
 )
 
 
-def timeout_error(timeout_ns: int) -> RedisNoReplyError:
-    """Build the error that is raised when no reply arrives."""
-    return RedisNoReplyError(
-        explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
-    )
+def registrations(node: RunningWorkers) -> list[str]:
+    """Return the registration in each batch that was sent to server x."""
+    return [heartbeat.registration for heartbeat in node.servers["x"].heartbeats]
 
 
-class FakeHeartbeatSender(HeartbeatSender):
-    """A sender that records its registrations. Its server replies only if `responds` is set."""
-
-    def __init__(self, name: str = "x", *, responds: bool = False) -> None:
-        client = RedisServerClient(name, "redis://127.0.0.1:1", cluster="c", node="a")
-        super().__init__(client, QuorumCompatibilityKey(1, "list", 1000))
-        self.registrations: list[str] = []
-        self._responds = responds
-
-    async def send(
-        self, _calls: Sequence[LeaseRequest], *, registration: str, timeout_ns: int, **_options: object
-    ) -> HeartbeatReply:
-        self.registrations.append(registration)
-        if not self._responds:
-            raise timeout_error(timeout_ns)
-        return HeartbeatReply("p", 0, None, "", ())
+# Requests and replies.
 
 
-class FakeRegistrySource:
-    """A registry whose reads time out on every server except `readable`. It counts the reads by server."""
-
-    def __init__(self, readable: str = "") -> None:
-        self.reads: Counter[str] = Counter()
-        self._readable = readable
-
-    def prefetch_commands(self, _instance: RedisServerClient) -> Sequence[tuple[str, ...]]:
-        return ()
-
-    async def read(self, instance: RedisServerClient) -> tuple[RawNodeRegistryEntry, ...]:
-        self.reads[instance.name] += 1
-        if instance.name != self._readable:
-            raise timeout_error(instance.timeout_ns)
-        return ()
-
-
-def worker_context(
-    events: list[ElectorEvent], workers: dict[str, RedisElectionWorker]
-) -> RedisElectionWorkerContext:
-    """Build the context that the workers of one node share."""
-    return RedisElectionWorkerContext(
-        feed=lambda fed: events.extend(event for _, event in fed),
-        registration=lambda: "here I am",
-        on_reply=lambda _worker: None,
-        on_registry=lambda _name, _found: None,
-        registry=FakeRegistrySource(),
-        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
-        event_bus=AgentEventBus("a"),
-        lease_ns=10,
-    )
+@in_virtual_time
+async def test_requests_that_are_queued_together_share_a_batch_and_get_one_reply_each() -> None:
+    """The server's process is reported before the votes, so that a duplicate server is refused first (R7)."""
+    node = RunningWorkers()
+    node.servers["x"].delay_ms = 5
+    await node.send(OBSERVE, OBSERVE_REPORTS)
+    assert [heartbeat.calls for heartbeat in node.servers["x"].heartbeats] == [[OBSERVE, OBSERVE_REPORTS]]
+    assert [(election, type(event), event.nonce) for election, event in node.events] == [
+        ("default", LeaseReplyReceived, "n1"),
+        ("reports", LeaseReplyReceived, "n2"),
+    ]
+    assert node.replies == [(node.servers["x"].model.process, 0)]
+    assert node.workers["x"].round_trips.median_ns == 5 * MILLISECOND_NS
+    assert node.published() == []
 
 
-async def test_registry_read_falls_back_to_next_server_on_failure(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    """Each failure is logged once and costs no vote. A turn in the rotation lasts one heartbeat."""
-    workers: dict[str, RedisElectionWorker] = {}
-    learned: list[str] = []
-    registry = FakeRegistrySource(readable="b")
-    context = replace(
-        worker_context([], workers),
-        on_registry=lambda name, _found: learned.append(name),
-        registry=registry,
-        lease_ns=3 * HOUR_NS,
-    )
-    workers |= {
-        name: RedisElectionWorker(FakeHeartbeatSender(name, responds=True), context) for name in "abcde"
-    }
-    async with asyncio.TaskGroup() as group:
-        running = [group.create_task(worker.run()) for worker in workers.values()]
-        workers["a"].wake()
-        await eventually(lambda: learned == ["b"])
-        for worker in workers.values():
-            worker.wake()
-            await worker.wait_idle()
-        for task in running:
-            task.cancel()
-    assert learned == ["b"]
-    assert max(registry.reads.values()) == 1
-    assert not any(worker.problem for worker in workers.values())
-    tried = registry.reads.total()
-    warnings = [record for record in caplog.records if "the registry cannot be read" in record.getMessage()]
-    assert len(warnings) == tried - 1
+@pytest.mark.parametrize("error", [TIMEOUT, REFUSAL], ids=["timeout", "error reply"])
+@in_virtual_time
+async def test_failed_batch_is_reported_as_unanswered_and_never_resent(error) -> None:
+    """The server may have executed it, and a nonce must not be used twice (R8)."""
+    node = RunningWorkers()
+    node.servers["x"].error = error
+    await node.send(OBSERVE, OBSERVE_REPORTS)
+    await sleep_ms(LEASE_MS)
+    assert len(node.servers["x"].heartbeats) == 1
+    assert node.events == [
+        ("default", LeaseRequestUnanswered("x", "n1")),
+        ("reports", LeaseRequestUnanswered("x", "n2")),
+    ]
 
 
+@in_virtual_time
+async def test_worker_is_idle_only_while_no_request_is_queued_or_in_flight() -> None:
+    """A request that is queued behind another follows its reply."""
+    node = RunningWorkers()
+    worker, node.servers["x"].delay_ms = node.workers["x"], 100
+    assert worker.is_idle
+    worker.put(OBSERVE)
+    assert not worker.is_idle
+    await sleep_ms(50)
+    worker.put(RELEASE)
+    await worker.wait_idle()
+    assert (elapsed_ms(), len(node.events)) == (200, 2)
+
+
+# The server's health.
+
+
+@in_virtual_time
+async def test_server_counts_as_responding_for_a_lease_after_a_reply_unless_a_request_fails() -> None:
+    """Server z was never asked."""
+    node = RunningWorkers("xyz")
+    await node.send(OBSERVE, to="xy")
+    node.servers["y"].error = TIMEOUT
+    await node.send(OBSERVE, to="y")
+    end = node.workers["x"].replied_at + LEASE_MS * MILLISECOND_NS
+    assert responding_workers(node.workers, clock.now_ns()) == [node.workers["x"]]
+    assert responding_workers(node.workers, end - 1) == [node.workers["x"]]
+    assert responding_workers(node.workers, end) == []
+
+
+@in_virtual_time
+async def test_outage_is_reported_once_per_kind_of_error_and_its_end_with_its_duration() -> None:
+    """Every failed request is counted. The second outage counts from its own start."""
+    node = RunningWorkers()
+    for error in (TIMEOUT, TIMEOUT, REFUSAL, None, None, REFUSAL, None):
+        node.servers["x"].error = error
+        await node.send(OBSERVE)
+        await sleep_ms(1000)
+    assert node.published("kind", "after_ms") == [
+        ("instance-lost", "timeout"),
+        ("instance-lost", "replica"),
+        ("instance-back", 3000),
+        ("instance-lost", "replica"),
+        ("instance-back", 1000),
+    ]
+    assert node.workers["x"].errors == {"timeout": 2, "replica": 2}
+
+
+# Registrations.
+
+
+@in_virtual_time
+async def test_registration_is_refreshed_once_per_heartbeat() -> None:
+    """It is due after three quarters of the interval, so that a slightly early heartbeat carries it too."""
+    node = RunningWorkers()
+    await node.send(OBSERVE)
+    stall_until(HEARTBEAT_MS * 3 // 4)
+    await node.send(OBSERVE)
+    await node.send(OBSERVE)
+    assert registrations(node) == [REGISTRATION, "", REGISTRATION]
+
+
+@in_virtual_time
 async def test_claim_and_release_requests_carry_no_registration() -> None:
     """There is no leader until they are answered. The next heartbeat sends the registration."""
-    sender, workers = FakeHeartbeatSender(), dict[str, RedisElectionWorker]()
-    worker = workers["x"] = RedisElectionWorker(sender, worker_context([], workers))
-    async with asyncio.TaskGroup() as group:
-        running = group.create_task(worker.run())
-        for call in (CLAIM, RELEASE, OBSERVE, EXTENSION):
-            worker.put(call)
-            await worker.wait_idle()
-        running.cancel()
-    assert sender.registrations == ["", "", "here I am", "here I am"]
+    node = RunningWorkers()
+    for batch in ([CLAIM], [RELEASE], [OBSERVE, CLAIM], [EXTENSION]):
+        await node.send(*batch)
+    assert registrations(node) == ["", "", "", REGISTRATION]
 
 
-async def test_deregistered_node_does_not_register_again() -> None:
-    """A heartbeat that is due while the agent waits for another server must not register the node again."""
-    sender, timeout_events, workers = FakeHeartbeatSender(), [], {}
-    worker = workers["x"] = RedisElectionWorker(sender, worker_context(timeout_events, workers))
-    async with asyncio.TaskGroup() as group:
-        running = group.create_task(worker.run())
-        worker.put(OBSERVE)
-        await worker.wait_idle()
-        worker.deregister()
-        await worker.wait_idle()
-        worker.put(OBSERVE)
-        await worker.wait_idle()
-        running.cancel()
-    assert sender.registrations == ["here I am", DEREGISTRATION, ""]
-    assert len(timeout_events) == 2
+@in_virtual_time
+async def test_registration_is_repeated_until_the_server_replies() -> None:
+    """The failed request may not have been executed."""
+    node = RunningWorkers()
+    for error in (TIMEOUT, None, None):
+        node.servers["x"].error = error
+        await node.send(OBSERVE)
+    assert registrations(node) == [REGISTRATION, REGISTRATION, ""]
+
+
+@in_virtual_time
+async def test_deregistered_node_neither_registers_again_nor_reads_the_registry() -> None:
+    """A heartbeat may become due while the agent waits for another server."""
+    node = RunningWorkers()
+    node.workers["x"].deregister()
+    await node.workers["x"].wait_idle()
+    assert registrations(node) == [REMOVE_REGISTRATION]
+    await node.send(OBSERVE)
+    assert registrations(node) == [REMOVE_REGISTRATION, ""]
+    assert not node.registry.reads
+
+
+# Registry reads.
+
+
+@in_virtual_time
+async def test_only_the_heartbeat_that_starts_a_registry_read_carries_its_commands() -> None:
+    """That saves the read a round trip. The last heartbeat registers, but the registry was just read."""
+    node = RunningWorkers()
+    await node.send(OBSERVE)
+    await node.send(OBSERVE)
+    await sleep_ms(HEARTBEAT_MS)
+    node.workers["x"].wake()
+    await settle()
+    await node.send(OBSERVE)
+    assert [heartbeat.prefetch for heartbeat in node.servers["x"].heartbeats] == [PREFETCH, (), ()]
+    assert node.registry_sources == ["x", "x"]
 
 
 @pytest.mark.parametrize(
@@ -167,19 +183,86 @@ async def test_deregistered_node_does_not_register_again() -> None:
     [([RELEASE], 0), ([CLAIM], 0), ([OBSERVE], 1), ([EXTENSION], 1), ([CLAIM, OBSERVE], 1)],
     ids=["release", "claim", "heartbeat", "extension", "claim with a heartbeat"],
 )
+@in_virtual_time
 async def test_due_registry_read_follows_a_heartbeat_but_no_claim_or_release(
     calls: list[LeaseRequest], reads: int
 ) -> None:
     """The read would compete with the change of leader. The next heartbeat makes up for it."""
-    workers, registry = dict[str, RedisElectionWorker](), FakeRegistrySource(readable="x")
-    context = replace(worker_context([], workers), registry=registry, feed=lambda _events: None)
-    worker = workers["x"] = RedisElectionWorker(FakeHeartbeatSender(responds=True), context)
-    async with asyncio.TaskGroup() as group:
-        running = group.create_task(worker.run())
-        for batch, total in ((calls, reads), ([OBSERVE], 1)):
-            for call in batch:
-                worker.put(call)
-            await worker.wait_idle()
-            await asyncio.sleep(0)  # the registry has its own task
-            assert registry.reads.total() == total
-        running.cancel()
+    node = RunningWorkers()
+    await node.send(*calls)
+    assert node.registry.reads.total() == reads
+    await node.send(OBSERVE)
+    assert node.registry.reads.total() == 1
+
+
+@in_virtual_time
+async def test_slow_registry_read_delays_no_request() -> None:
+    """A large registry on a slow link must not cost the lease."""
+    node = RunningWorkers()
+    node.registry.delay_ms = LEASE_MS
+    await node.send(OBSERVE)
+    await node.send(OBSERVE)
+    assert (node.registry.reads.total(), len(node.events), elapsed_ms()) == (1, 2, 0)
+
+
+@pytest.mark.parametrize("fault", ["read fails", "heartbeat fails"])
+@in_virtual_time
+async def test_registry_is_read_from_the_next_server_at_once_after_a_failure(fault: str) -> None:
+    """The first turn goes to a random server, so x is made to come next. A failed read costs no vote."""
+    node = RunningWorkers("xy")
+    while node.registry_sources[-1:] != ["y"]:
+        await node.send(OBSERVE)
+        await sleep_ms(HEARTBEAT_MS)
+    node.registry_sources.clear()
+    if fault == "read fails":
+        node.registry.errors["x"] = TIMEOUT
+    else:
+        node.servers["x"].error = TIMEOUT
+    await node.send(OBSERVE, to="x")
+    assert node.registry_sources == ["y"]
+    assert (node.workers["x"].problem is None) == (fault == "read fails")
+
+
+@in_virtual_time
+async def test_failed_request_without_a_registry_read_starts_no_further_read() -> None:
+    """The server has already supplied the list of nodes in this heartbeat."""
+    node = RunningWorkers("xy")
+    await node.send(OBSERVE)
+    (source,) = node.registry_sources
+    node.servers[source].error = TIMEOUT
+    await node.send(OBSERVE, to=source)
+    assert node.registry_sources == [source]
+
+
+@in_virtual_time
+async def test_registry_is_read_as_soon_as_a_server_recovers_from_an_outage_of_all() -> None:
+    """Until then, every other node would look dead."""
+    node = RunningWorkers()
+    for error in (TIMEOUT, None):
+        node.servers["x"].error = error
+        await node.send(OBSERVE)
+    assert node.registry_sources == ["x"]
+
+
+@in_virtual_time
+async def test_registry_error_is_logged_once_until_it_changes_or_a_read_succeeds(caplog) -> None:
+    """Server y keeps the rotation going."""
+    node = RunningWorkers("xy")
+    for error in (TIMEOUT, TIMEOUT, REFUSAL, None, REFUSAL):
+        node.registry.errors["x"] = error
+        for _turn in "xy":
+            await node.send(OBSERVE)
+            await sleep_ms(HEARTBEAT_MS)
+    assert caplog.messages == [
+        f"the registry cannot be read: {error.problem.message}" for error in (TIMEOUT, REFUSAL, REFUSAL)
+    ]
+
+
+@in_virtual_time
+async def test_registry_error_of_an_unreachable_server_is_not_logged(caplog) -> None:
+    """The outage has been reported already."""
+    node = RunningWorkers()
+    node.servers["x"].error = node.registry.errors["x"] = TIMEOUT
+    await node.send(CLAIM, OBSERVE)
+    assert node.registry.reads == {"x": 1}
+    assert caplog.messages == [TIMEOUT.problem.message]
