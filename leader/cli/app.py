@@ -27,7 +27,9 @@ class PlainHelpCommand(TyperCommand):
         ]
 
     def format_options(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401 - typer's internal types
-        """Write the lists of arguments and options."""
+        """Write the lists of arguments and options. If one takes a duration, the epilog explains it."""
+        if any(parameter.metavar == "D" for parameter in self.params):
+            self.epilog = DURATIONS
         arguments, options = [], []
         for parameter in self.get_params(ctx):
             record = parameter.get_help_record(ctx)
@@ -54,7 +56,6 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
         UsageError: the command or its arguments are invalid.
     """
     command = build(names)
-    explain_durations(command)
     gc.freeze()
     gc.enable()  # imports are done, and some commands run for days
     try:
@@ -62,14 +63,6 @@ def run(arguments: list[str], names: Iterable[str]) -> object:
     except typer.TyperException as error:
         help_hint = " ".join(["leader", *command_path(command, arguments), "--help"])
         raise UsageError(format_usage_error(error, f"`{help_hint}`")) from None
-
-
-def explain_durations(command: Any) -> None:  # noqa: ANN401 - typer's internal command type
-    """Append the duration syntax to the help of each command that takes a duration."""
-    for subcommand in getattr(command, "commands", {}).values():
-        if any(parameter.metavar == "D" for parameter in subcommand.params):
-            subcommand.epilog = DURATIONS
-        explain_durations(subcommand)
 
 
 def command_path(command: object, arguments: list[str]) -> list[str]:

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from leader.cli.main import COMMANDS, main
-from leader.manual.tree import read_tree
+from tests.unit.manual.commands import leaf_commands
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_help_begins_with_a_crontab_and_lists_everyday_commands_first(
 
 def test_help_writes_arguments_without_types_or_braces(capsys: pytest.CaptureFixture[str]) -> None:
     """Each version of typer has its own notation."""
-    for command in read_tree().leaves():
+    for command in leaf_commands():
         assert main([*command.path[1:], "--help"]) == 0
     text = capsys.readouterr().out
     assert re.findall(r"<[\w\[\]]+>|\{[A-Z-].*\}|\]\.\.\.", text) == []

@@ -12,7 +12,7 @@ import pytest
 from leader.cli.main import COMMANDS
 from leader.manual.__main__ import main
 from leader.manual.pages import CHAPTERS
-from leader.manual.tree import CliCommandSpec, read_tree
+from tests.unit.manual.commands import leaf_commands
 
 PACKAGE = Path(__file__).parents[3] / "leader"
 INTERNAL_VARIABLES = {
@@ -27,12 +27,6 @@ INTERNAL_VARIABLES = {
     "LEADER_TEST_SERVER",
 }
 """Variables that users never set: one of our processes passes them to another, or tests use them."""
-
-
-@pytest.fixture(scope="module")
-def tree() -> CliCommandSpec:
-    """Return the tree of all commands."""
-    return read_tree()
 
 
 @pytest.fixture(scope="module")
@@ -69,9 +63,9 @@ def test_every_command_and_config_file_has_man_page(directory: Path) -> None:
 
 
 @pytest.mark.needs("man")
-def test_man_page_contains_all_help_text(directory: Path, tree: CliCommandSpec) -> None:
+def test_man_page_contains_all_help_text(directory: Path) -> None:
     """This covers each paragraph, option, value, default and argument after troff formatting."""
-    for command in tree.leaves():
+    for command in leaf_commands():
         page = render_page(directory / f"leader-{command.path[1]}.1")
         for text in (*command.paragraphs, *(option.help for option in command.options)):
             assert " ".join(text.replace("`", "").split()) in page

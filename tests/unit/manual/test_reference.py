@@ -11,6 +11,7 @@ from leader.manual.reference import NAME, reference
 from leader.manual.tree import read_tree
 from tests.support.node import PROJECT
 from tests.support.pages import GUIDE
+from tests.unit.manual.commands import leaf_commands
 
 PAGE = (GUIDE / NAME).read_text()
 
@@ -28,7 +29,7 @@ def test_committed_help_overview_matches_generated_overview() -> None:
 def test_reference_lists_every_command_option_and_key() -> None:
     """Each command has a heading, and each option and key has a table row."""
     assert set(re.findall(r"^### leader ([\w-]+)$", PAGE, re.MULTILINE)) == set(COMMANDS)
-    for command in read_tree().leaves():
+    for command in leaf_commands():
         for option in command.options[:-1]:
             assert f"`{', '.join(option.names)}" in PAGE
     assert all(f"| `{key.name}` |" in PAGE for section in SECTIONS for key in section.keys)
