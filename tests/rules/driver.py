@@ -44,6 +44,7 @@ from leader.election.rules.events import (
     TermSaved,
     TimerFired,
 )
+from leader.election.rules.handover_policy import HandoverPolicy
 from leader.election.rules.quorum import JointQuorum
 
 LEASE_MS = 12_000
@@ -120,8 +121,11 @@ class Driver:
         resumable: tuple[LeaseHolder, ...] = (),
         own_wall_ms: int = WALL_MS,
         holder_disk: Disk = Disk.WORKS,
+        policy: HandoverPolicy | None = None,
     ) -> None:
-        self.elector = Elector(identity, 0, random=Random(1), highest_term=highest_term, resumable=resumable)
+        self.elector = Elector(
+            identity, 0, random=Random(1), highest_term=highest_term, resumable=resumable, policy=policy
+        )
         self.own_wall_ms = own_wall_ms
         self.term_disk = Disk.WORKS
         self.holder_disk = holder_disk

@@ -44,6 +44,7 @@ class FakeElector:
     tenure: LeaseTenure | None = None
     is_resuming: bool = False
     is_handing_over: bool = False
+    wake_at: int = 0
     received: list[ElectorEvent] = field(default_factory=list)
 
     def start(self, _now: int) -> list[ElectorEffect]:
@@ -154,3 +155,15 @@ def test_election_is_draining_until_every_drain_has_ended() -> None:
     assert (member.is_awaited_by_drain("run"), member.is_awaited_by_drain("later")) == (True, False)
     member.end_drain(waiting)
     assert (member.drain_phase("default"), member.is_awaited_by_drain("run")) == (None, False)
+
+
+def test_drain_awaits_only_the_jobs_that_ran_when_it_was_requested() -> None:
+    """Waiting for later runs too could take forever."""
+    drain = Drain(frozenset({"default"}), frozenset({"first run", "ended run"}))
+    assert drain.awaited_jobs({"first run": "backup", "later run": "report"}) == {"backup"}
+
+
+def test_earliest_timer_of_all_elections_is_due_first() -> None:
+    """An election is due from its own moment on."""
+    member = NodeElectionCoordinator({"late": FakeElector(wake_at=20), "early": FakeElector(wake_at=10)}, {})
+    assert (member.wake_at, member.due(9), member.due(10)) == (10, [], ["early"])

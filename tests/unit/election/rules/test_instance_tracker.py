@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ from leader.election.rules.calls import (
     LeaseState,
     LeaseVerdict,
     ObserveLease,
+    QuorumCompatibilityKey,
     ReleaseLease,
 )
 from leader.election.rules.events import LeaseReplyReceived
@@ -147,3 +149,64 @@ def test_published_record_is_accepted_only_with_higher_sequence_number() -> None
     assert not tracker.on_published(replace(newer, process="q"), 2)
     assert tracker.on_published(newer, 2)
     assert tracker.unchanged_since == 2
+
+
+def test_lease_counts_as_held_for_its_own_duration_from_the_reply() -> None:
+    """The round trip is measured too."""
+    tracker = ServerLeaseTracker("x", 0)
+    observe(tracker, HELD, 70, 100)
+    assert (tracker.is_held(100 + LEASE_NS), tracker.is_held(101 + LEASE_NS)) == (True, False)
+    assert tracker.round_trip_ns == 30
+
+
+@pytest.mark.parametrize(
+    ("record", "is_new", "is_held"),
+    [
+        (None, False, False),
+        (HELD, False, True),
+        (replace(HELD, state=LeaseState.RELEASED), False, False),
+        (replace(HELD, state=LeaseState.FRESH, holder=None), True, False),
+    ],
+    ids=["no reply", "held", "released", "fresh"],
+)
+def test_only_a_fresh_record_is_new_and_only_a_held_one_has_a_holder(record, is_new, is_held) -> None:
+    """A record is no longer new once it may be taken."""
+    tracker = ServerLeaseTracker("x", 0)
+    if record:
+        observe(tracker, record, 0, 1)
+    assert (tracker.is_new(LEASE_MS, LEASE_NS), tracker.is_new(LEASE_MS, LEASE_NS + 1)) == (is_new, False)
+    assert [tracker.is_held(1), tracker.is_held_by(HOLDER), tracker.is_held_by_node("n1")] == [is_held] * 3
+    assert not tracker.is_held_by_node("n2")
+
+
+def test_longest_lease_of_a_stored_configuration_prolongs_the_watch_for_good() -> None:
+    """A holder may still rely on it after the server has lost its data (R1)."""
+    tracker, own = ServerLeaseTracker("x", 0), QuorumCompatibilityKey(1, "list", LEASE_MS)
+    observe(tracker, HELD, 0, 1)
+    for stored in (QuorumCompatibilityKey(2, "list", LEASE_MS, "list", 3 * LEASE_MS), None, own):
+        tracker.record_configuration(stored, own)
+        assert tracker.takeable_at(LEASE_MS) == 1 + 3 * LEASE_NS
+
+
+@pytest.mark.parametrize(
+    ("process", "sequence", "sent_at", "is_stored"),
+    [("p", 5, 19, False), ("p", 5, 20, True), ("q", 5, 19, True), ("p", 6, 19, True)],
+    ids=["overtaken", "sent after the notification", "another process", "as new as the notification"],
+)
+def test_reply_is_outdated_only_if_a_later_notification_of_its_process_is_newer(
+    process: str, sequence: int, sent_at: int, *, is_stored: bool
+) -> None:
+    """The notification had sequence number 6, and arrived at 20."""
+    tracker = ServerLeaseTracker("x", 0)
+    observe(tracker, HELD, 0, 1)
+    tracker.on_published(replace(HELD, version=LeaseRecordVersion(6, "b")), 20)
+    record = replace(HELD, process=process, version=LeaseRecordVersion(sequence, "c"))
+    observe(tracker, record, sent_at, 30)
+    assert (tracker.record == record) is is_stored
+
+
+def test_timeout_of_an_unknown_request_is_ignored() -> None:
+    """It may have been dropped from the pending requests."""
+    tracker = ServerLeaseTracker("x", 0)
+    observe(tracker, HELD, 0, 1)
+    assert (tracker.on_timeout("forgotten"), tracker.unresponsive) == (None, False)

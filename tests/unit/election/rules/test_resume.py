@@ -1,4 +1,4 @@
-"""The format of the holder file."""
+"""The format of the holder file, and the state of the term's writes."""
 
 import json
 from dataclasses import replace
@@ -8,6 +8,7 @@ import pytest
 from leader.election.rules.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.election.rules.resume import (
     LeaseResumeScope,
+    TermWriteTracker,
     encode_holder_file,
     read_hook_terms,
     resumable_holders,
@@ -94,3 +95,27 @@ def test_hook_terms_from_another_boot_or_directory_are_ignored(here: LeaseResume
 def test_malformed_holder_file_yields_no_hook_terms(text: str) -> None:
     """A partial file, or one from another program or version, causes no crash."""
     assert read_hook_terms(text, HERE, ("default",)) == {"default": 0}
+
+
+def test_hook_terms_are_ignored_if_boot_id_is_unknown() -> None:
+    """The file may predate a reboot."""
+    unknown_boot = replace(HERE, boot="")
+    text = encode_holder_file(unknown_boot, {}, {"default": 7})
+    assert read_hook_terms(text, unknown_boot, ("default",)) == {"default": 0}
+
+
+def test_term_is_requested_once_and_again_after_a_failure_and_its_delay() -> None:
+    """A lower term that is requested or saved later changes nothing."""
+    writes = TermWriteTracker(5)
+    writes.on_requested(7)
+    writes.on_requested(6)
+    assert (writes.was_requested(7), writes.was_requested(8), writes.needs_write(7, 0)) == (
+        True,
+        False,
+        False,
+    )
+    writes.on_failed(retry_at=100)
+    assert (writes.needs_write(7, 99), writes.needs_write(7, 100), writes.is_saved(7)) == (False, True, False)
+    writes.on_saved(7)
+    writes.on_saved(6)
+    assert (writes.is_saved(7), writes.is_saved(8)) == (True, False)

@@ -1,4 +1,4 @@
-"""Choosing the next leader: candidate ranking, named successors and preemption."""
+"""Choosing the next leader: candidate ranking and named successors."""
 
 from collections import Counter
 from dataclasses import replace
@@ -8,11 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from leader.base.durations import MILLISECOND_NS
-from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import CandidateNode, NodeRegistryRead
 from leader.election.rules.successors import (
     MAX_RANK_WAIT_NS,
-    PreemptionPolicy,
     SuccessorChoice,
     best_candidate,
     live_candidates,
@@ -230,45 +228,3 @@ def test_follower_refuses_to_choose_successor_and_names_the_leader() -> None:
     assert "no majority" in node.elector.choose_successor(None, 0).refusal
     node.answer_all(held())
     assert node.elector.choose_successor("c", 0).refusal == "a does not lead default: b does"
-
-
-DELAY_NS = 30_000 * MILLISECOND_NS
-OWN_HOLDER, SUCCESSOR = LeaseHolder("a", "i", 7), LeaseHolder("b", "i", 8)
-
-
-def policy_after_attempt() -> PreemptionPolicy:
-    """Return the policy of a node that has just handed over to b."""
-    policy = PreemptionPolicy("default", 50, 30_000, LEASE_NS)
-    policy.update_candidates([CandidateNode("b", 100, True, True, 0)], 0)
-    policy.begin_attempt("b", OWN_HOLDER.term, 0)
-    return policy
-
-
-def observe_holder(policy: PreemptionPolicy, holder: LeaseHolder | None, since: int, until: int) -> None:
-    """Observe this holder once a second, from `since` to `until`."""
-    for now in range(since, until + 1, 1000 * MILLISECOND_NS):
-        policy.evaluate_attempt(holder, now)
-
-
-def test_preemption_succeeds_if_successor_still_leads_after_the_delay() -> None:
-    """The delay before the next preemption stays the same."""
-    policy = policy_after_attempt()
-    observe_holder(policy, SUCCESSOR, 1000 * MILLISECOND_NS, DELAY_NS)
-    observe_holder(policy, LeaseHolder("a", "i", 9), DELAY_NS + 1, DELAY_NS + LEASE_NS)
-    assert policy.current_delay_ns == DELAY_NS
-
-
-def test_preemption_fails_if_another_node_leads_before_the_delay_ends() -> None:
-    """Each such failure doubles the delay."""
-    policy = policy_after_attempt()
-    observe_holder(policy, SUCCESSOR, 1000 * MILLISECOND_NS, DELAY_NS // 2)
-    policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS // 2 + 1)
-    assert policy.current_delay_ns == 2 * DELAY_NS
-
-
-def test_preemption_fails_if_successor_never_renews_its_claim() -> None:
-    """The successor never saw its grants, so the records name it for less than a lease."""
-    policy = policy_after_attempt()
-    observe_holder(policy, SUCCESSOR, DELAY_NS, DELAY_NS + LEASE_NS // 2)
-    policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS + LEASE_NS)
-    assert policy.current_delay_ns == 2 * DELAY_NS

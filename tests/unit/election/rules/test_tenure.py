@@ -1,5 +1,7 @@
 """The life cycle of one lease holder."""
 
+from dataclasses import replace
+
 import pytest
 
 from leader.base.durations import MILLISECOND_NS
@@ -107,3 +109,28 @@ def test_claim_cannot_win_when_too_few_servers_remain() -> None:
     twice.grant("x", "the one server", 1)
     twice.grant("y", "the one server", 1)
     assert twice.cannot_win()
+
+
+def test_reserve_shortens_the_deadline_and_each_grant() -> None:
+    """A watchdog needs that time. Server z has granted nothing."""
+    tenure = replace(make_tenure(), reserve_ns=50)
+    for name in "xy":
+        tenure.grant(name, f"p{name}", 1000)
+    end = 1000 + 900 * MILLISECOND_NS - 50
+    assert tenure.deadline == end
+    assert (tenure.relies_on("x", end - 1), tenure.relies_on("x", end)) == (True, False)
+    assert not tenure.relies_on("z", 1000)
+
+
+@pytest.mark.parametrize(
+    ("stage", "keeps_deadline"), [(TenureStage.LEADING, True), (TenureStage.CLAIMING, False)]
+)
+@pytest.mark.parametrize("names", ["xy", "xyz"])
+def test_only_a_leaders_deadline_survives_two_names_becoming_one_server(stage, keeps_deadline, names) -> None:
+    """Clients rely on it already (R3). Without the vote of y, an older one of z decides, or none is left."""
+    tenure = make_tenure(stage)
+    for name, sent_at in zip(names, (20, 20, 10), strict=False):
+        tenure.grant(name, f"p{name}", sent_at)
+    before = tenure.deadline
+    tenure.grant("y", "px", 30)
+    assert (tenure.deadline == before) is keeps_deadline
