@@ -12,7 +12,7 @@ TICK_MS, DURATION_MS = 1_800_000_000_000, 600_000
 @pytest.mark.parametrize(
     ("node", "state", "after_end_ms", "code"),
     [
-        ("a", RunState.FAILED, 5_000, "3"),
+        ("a", RunState.FAILED, 0, "3"),
         ("a", RunState.STOPPED, 44_999, "3"),
         ("a", RunState.FAILED, 45_000, None),
         ("a", RunState.FAILED, -1, None),

@@ -6,7 +6,9 @@ import pytest
 
 from leader.base.capacity import MAX_JOBS
 from leader.base.durations import MILLISECOND_NS
+from leader.jobs.claims import run_cache
 from leader.jobs.claims.run_cache import MAX_CACHED_RUNS, RunCache
+from leader.jobs.claims.runs import ClaimTableLimit
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 HOUR_MS = 3_600_000
@@ -120,7 +122,9 @@ def test_run_evicted_by_later_runs_is_not_rewritten(cache, later_state):
     assert runs[0] in [known.run for known in cache.runs_to_rewrite("a", runs[2:])]
 
 
-@pytest.mark.parametrize(("own_tick_ms", "own_since_ms"), [(1000, 3000), (3000, 1000)])
+@pytest.mark.parametrize(
+    ("own_tick_ms", "own_since_ms"), [(1000, 3000), (3000, 1000), (1000, 2000), (2000, 1000)]
+)
 def test_one_wrong_clock_does_not_prevent_run_rewrite(cache, own_tick_ms, own_since_ms):
     """The stored runs look later by either the callers' clocks or the servers' clocks."""
     stored = [replace(run(str(n), RunState.DONE), tick_ms=2000) for n in range(MAX_STORED_RUNS)]
@@ -179,3 +183,106 @@ def test_missed_runs_and_starts_do_not_evict_each_other(cache):
         cache.on_reply("1", [run(f"{state}-{n}", state, age_ms=n) for n in range(2 * MAX_CACHED_RUNS)], 0)
     expected = {f"done-{n}" for n in range(MAX_CACHED_RUNS)} | {f"missed-{n}" for n in range(MAX_STORED_RUNS)}
     assert {known.run.nonce for known in cache.all()} == expected
+
+
+def test_runs_of_a_job_are_listed_newest_first(cache):
+    """Jobs are sorted by name."""
+    cache.on_reply("1", [run("old", age_ms=9), run("new", age_ms=1), run("y", job="a")], 0)
+    assert [known.run.nonce for known in cache.runs_of("j", "default")] == ["new", "old"]
+    assert cache.jobs() == [("a", "default"), ("j", "default")]
+
+
+def test_run_is_confirmed_by_a_reply_or_by_its_own_node_but_not_by_a_notification(cache):
+    """A notification may be stale."""
+    cache.on_published(run("published", age_ms=3), 0)
+    cache.on_reply("1", [run("read", age_ms=2)], 0)
+    cache.add_own(run("own"), 0)
+    assert [(known.since // MILLISECOND_NS, known.is_confirmed, known.is_own) for known in cache.all()] == [
+        (-3, False, False),
+        (-2, True, False),
+        (0, True, True),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("update", "is_change"),
+    [
+        pytest.param(run(state=RunState.DONE, age_ms=5), False, id="only older"),
+        pytest.param(run(state=RunState.RUNNING), False, id="earlier state"),
+        pytest.param(run(state=RunState.FAILED), True, id="other result"),
+        pytest.param(run("y"), True, id="new run"),
+        pytest.param(run("y", job="other"), False, id="other job"),
+    ],
+)
+def test_revision_of_a_job_changes_only_with_its_runs(cache, update, is_change):
+    """A refresh fetches the jobs whose revision has changed."""
+    cache.on_published(run(state=RunState.DONE), 0)
+    before = cache.revisions()["j"]
+    cache.on_published(update, 0)
+    assert (cache.revisions()["j"] != before) is is_change
+
+
+def test_revision_changes_when_a_cached_claim_turns_out_to_be_this_agents_run(cache):
+    """Only from then on is it written again to a server that lacks it."""
+    cache.on_published(run(), 0)
+    before = cache.revisions()
+    cache.add_own(run(), 0)
+    assert cache.revisions() != before
+
+
+def test_revision_of_a_name_follows_the_changes_in_all_its_elections(cache):
+    """The servers have one digest for each name."""
+    revisions = set()
+    for nonce, election in enumerate(("default", "other", "default")):
+        cache.on_published(replace(run(str(nonce)), election=election), 0)
+        revisions.add(cache.revisions()["j"])
+    assert len(revisions) == 3
+
+
+def test_run_that_is_evicted_at_once_changes_no_revision(cache):
+    """A lagging server would otherwise make every refresh fetch the job again."""
+    cache.on_reply("1", [run(str(n)) for n in range(MAX_CACHED_RUNS)], 0)
+    before = cache.revisions()
+    cache.on_reply("2", [run("old", age_ms=HOUR_MS)], 0)
+    assert (cache.find(run("old")), cache.revisions()) == (None, before)
+
+
+def test_miss_that_becomes_a_start_evicts_the_oldest_start(cache):
+    """The limit holds for updates too."""
+    cache.on_reply("1", [run(str(n), age_ms=n + 1) for n in range(MAX_CACHED_RUNS)], 0)
+    cache.on_reply("1", [run(state=RunState.MISSED), run()], 0)
+    assert {known.run.nonce for known in cache.all()} == {"x", *map(str, range(MAX_CACHED_RUNS - 1))}
+
+
+def test_job_with_the_oldest_last_call_is_evicted_completely(cache, monkeypatch):
+    """That may be the very job that is being added."""
+    monkeypatch.setattr(run_cache, "CLAIM_TABLE_LIMIT", ClaimTableLimit(max_jobs=2, kept_jobs=2))
+    cache.on_reply("1", [run("long ago", age_ms=90), run("recent", age_ms=1), run("y", job="k", age_ms=5)], 0)
+    cache.on_reply("1", [run("z", job="l", age_ms=2)], 0)
+    cache.add_own(run("own", job="m"), -HOUR_MS * MILLISECOND_NS)
+    assert (cache.jobs(), set(cache.revisions())) == ([("j", "default"), ("l", "default")], {"j", "l"})
+    assert {known.run.job for known in cache.running("a")} == {"j", "l"}
+    assert cache.runs_to_rewrite("a", (), "k") == []
+
+
+def test_dropped_job_leaves_the_same_name_in_another_election_alone(cache):
+    """Each election has its own job of that name."""
+    other = replace(run("y", RunState.DONE), election="other")
+    cache.on_reply("1", [run(state=RunState.MISSED), other, run("z", RunState.DONE, job="k")], 0)
+    cache.forget_missed((), "j")
+    assert [known.run for known in cache.runs_to_rewrite("a", (), "j")] == [other]
+
+
+def test_only_unfinished_runs_of_an_active_job_count_as_running(cache):
+    """The job has an earlier result, and gets a later one."""
+    cache.on_reply("1", [run("before", RunState.DONE), run(), run("after", RunState.DONE)], 0)
+    assert [known.run.nonce for known in cache.running("a")] == ["x"]
+
+
+@pytest.mark.parametrize(("earlier_ms", "rewritten"), [(44_999, ["old", "new"]), (45_000, ["new"])])
+def test_starts_within_the_default_gap_of_the_newest_are_rewritten(cache, earlier_ms, rewritten):
+    """They are attempts of the same tick. Runs that the server has are not written again."""
+    runs = [run_called_at(HOUR_MS - earlier_ms, "old"), run_called_at(HOUR_MS, "new")]
+    cache.on_reply("1", runs, 0)
+    assert [known.run.nonce for known in cache.runs_to_rewrite("a", ())] == rewritten
+    assert cache.runs_to_rewrite("a", runs) == []

@@ -6,7 +6,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from leader.base.clock import now_ns
+from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.election.rules.quorum import JointQuorum
 from leader.jobs.claims import run_reports as module
 from leader.jobs.claims.run_reports import RedisJobReply, RedisJobRequestWorker, RedisRunReportWriter
@@ -19,7 +20,9 @@ from leader.jobs.claims.runs import (
 from leader.model.runs import RunRecord, RunState
 from tests.support.polling import eventually
 
-HEARTBEAT_NS = 1_000_000
+pytestmark = pytest.mark.usefixtures("virtual_clock")
+
+HEARTBEAT_NS = 10_000_000
 HOUR_NS = 3_600_000_000_000
 
 
@@ -45,9 +48,9 @@ class FakeJobWorker(RedisJobRequestWorker):
         return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.SEEN, ()))
 
 
-def report(state: RunState) -> ReportRunOutcome:
+def report(state: RunState, nonce: str = "mine") -> ReportRunOutcome:
     """Build a report of one run in this state."""
-    return ReportRunOutcome(RunRecord("report", "mine", state, "a", "default", 7, 0))
+    return ReportRunOutcome(RunRecord("report", nonce, state, "a", "default", 7, 0))
 
 
 @asynccontextmanager
@@ -71,8 +74,8 @@ async def test_queued_end_report_is_not_replaced_by_running_report() -> None:
     async with running_writer() as (reports, workers):
         for worker in workers:
             worker.may_reply.clear()
-        ended = reports.put(report(RunState.DONE), now_ns())
-        assert reports.put(report(RunState.RUNNING), now_ns()) is ended
+        ended = reports.put(report(RunState.DONE), clock.now_ns())
+        assert reports.put(report(RunState.RUNNING), clock.now_ns()) is ended
         for worker in workers:
             worker.may_reply.set()
         await ended.wait()
@@ -83,9 +86,9 @@ async def end_run_during_running_report(reports: RedisRunReportWriter, workers: 
     """End a run while its "running" report is in flight, and wait until the end is written."""
     for worker in workers:
         worker.may_reply.clear()
-    reports.put(report(RunState.RUNNING), now_ns())
+    reports.put(report(RunState.RUNNING), clock.now_ns())
     await eventually(lambda: all(worker.request_count for worker in workers))
-    ended = reports.put(report(RunState.DONE), now_ns())
+    ended = reports.put(report(RunState.DONE), clock.now_ns())
     for worker in workers:
         worker.may_reply.set()
     await ended.wait()
@@ -102,23 +105,60 @@ async def test_report_is_retried_on_unresponsive_server_after_majority_has_it() 
     """Otherwise, if the others lost their data, only that server would know the run, and as still running."""
     async with running_writer() as (reports, workers):
         workers[2].times_out = True
-        await reports.put(report(RunState.DONE), now_ns()).wait()
+        await reports.put(report(RunState.DONE), clock.now_ns()).wait()
         await eventually(lambda: workers[2].request_count > 3)
         workers[2].times_out = False
         await eventually(lambda: workers[2].states == [RunState.DONE])
         assert [worker.states for worker in workers] == [[RunState.DONE]] * 3
 
 
-async def test_report_retries_stop_after_retry_period_once_majority_has_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Readers merge the reports from the other servers."""
-    monkeypatch.setattr(module, "RETRY_PERIOD_NS", 20_000_000)
+@pytest.mark.parametrize(("failing", "requests"), [(1, [1, 1, 8]), (2, [1, 10, 10])])
+async def test_report_is_retried_for_a_minute_or_until_a_majority_has_it(failing, requests) -> None:
+    """A retry follows every 10 s. The one at 70 s is the first after the retry period."""
+    async with running_writer(heartbeat_ns=10 * SECOND_NS) as (reports, workers):
+        for worker in workers[-failing:]:
+            worker.times_out = True
+        written = reports.put(report(RunState.DONE), clock.now_ns())
+        await asyncio.sleep(95)
+        assert ([worker.request_count for worker in workers], written.is_set()) == (requests, failing == 1)
+
+
+async def test_later_report_is_not_confirmed_by_the_majority_of_the_earlier_one() -> None:
+    """The earlier report is still queued for the third server."""
     async with running_writer() as (reports, workers):
         workers[2].times_out = True
-        await reports.put(report(RunState.DONE), now_ns()).wait()
-        await eventually(lambda: reports.is_idle)
-        assert workers[2].request_count < 100
+        await reports.put(report(RunState.RUNNING), clock.now_ns()).wait()
+        assert not reports.put(report(RunState.DONE), clock.now_ns()).is_set()
+
+
+async def test_report_of_the_same_rank_replaces_the_queued_one_and_keeps_its_waiters() -> None:
+    """Whoever waits for the first report is woken once the second is stored."""
+    async with running_writer() as (reports, workers):
+        first = reports.put(report(RunState.DONE), clock.now_ns())
+        reports.put(report(RunState.FAILED), clock.now_ns())
+        await first.wait()
+        assert workers[0].states == [RunState.FAILED]
+
+
+async def test_full_queue_drops_the_report_that_was_updated_least_recently(monkeypatch) -> None:
+    """The second run's report is dropped, since the first run has ended after it."""
+    monkeypatch.setattr(module, "MAX_PENDING_REPORTS", 2)
+    async with running_writer() as (reports, workers):
+        queued = {"1": RunState.RUNNING, "2": RunState.STOPPED}, {"1": RunState.DONE, "3": RunState.FAILED}
+        for states in queued:
+            for nonce, state in states.items():
+                reports.put(report(state, nonce), clock.now_ns())
+        await asyncio.sleep(1)
+        assert workers[0].states == [RunState.DONE, RunState.FAILED]
+
+
+async def test_report_that_all_servers_have_stored_is_forgotten() -> None:
+    """A guard that repeats it, or reports an earlier state, causes a new write."""
+    async with running_writer() as (reports, workers):
+        for state in (RunState.INTERRUPTED, RunState.RUNNING):
+            reports.put(report(state), clock.now_ns())
+            await asyncio.sleep(1)
+        assert workers[0].states == [RunState.INTERRUPTED, RunState.RUNNING]
 
 
 async def test_report_to_unresponsive_server_is_not_retried_immediately() -> None:
@@ -126,8 +166,7 @@ async def test_report_to_unresponsive_server_is_not_retried_immediately() -> Non
     async with running_writer(heartbeat_ns=HOUR_NS) as (reports, workers):
         workers[2].times_out = True
         await end_run_during_running_report(reports, workers)
-        for _ in range(1000):
-            await asyncio.sleep(0)
+        await asyncio.sleep(1)
         assert workers[2].request_count == 2
 
 
@@ -138,8 +177,7 @@ async def test_new_report_is_sent_immediately_despite_unresponsive_server(*, han
         workers[2].times_out = True
         if hangs:
             workers[2].may_reply.clear()
-        await reports.put(report(RunState.RUNNING), now_ns()).wait()
-        for _ in range(1000):
-            await asyncio.sleep(0)
-        await reports.put(report(RunState.DONE), now_ns()).wait()
+        await reports.put(report(RunState.RUNNING), clock.now_ns()).wait()
+        await asyncio.sleep(1)
+        await reports.put(report(RunState.DONE), clock.now_ns()).wait()
         assert [worker.states[-1] for worker in workers[:2]] == [RunState.DONE] * 2
