@@ -4,7 +4,7 @@
 """
 
 MAX_LINES = 2000
-"""The guarded crontab lines that the scanner accepts on one node. Released agents reject a larger inventory."""
+"""The guarded crontab lines that the scanner accepts on one node. Released agents reject any more."""
 
 MAX_JOBS = 2 * MAX_LINES
 """The jobs that the claims and the history contain: every line, and as many jobs that are in no crontab."""
