@@ -24,7 +24,7 @@ def with_current_facts(
     for index, notification in enumerate(notifications):
         problem = notification.alert.problem
         updated.append(notification)
-        with state.isolate_job((problem.job, problem.election)):
+        with state.isolate_job(problem.job_key):
             if problem.kind in FAILURE_KINDS and problem.key not in detected:
                 updated[index] = _with_resolution(state, notification)
             updated[index] = _with_current_forecast(state, updated[index])
@@ -55,7 +55,7 @@ def forecast_of(state: ClusterState, problem: Problem) -> LateRunForecast | None
     """Return whether the run of a problem will start late, if it is a miss that may be caught up."""
     if problem.kind != ProblemKind.MISSED:
         return None
-    forecast = state.late_run_forecast((problem.job, problem.election))
+    forecast = state.late_run_forecast(problem.job_key)
     # An undelivered alert may be about an earlier miss.
     return forecast if forecast is not None and forecast.tick_ms <= problem.at_ms else None
 
@@ -97,6 +97,6 @@ def lost_run_ms(state: ClusterState, problem: Problem) -> int:
     """Return when a problem's run was missed or interrupted, or 0 if that is no longer known."""
     if problem.kind != ProblemKind.LATE_START:
         return problem.at_ms
-    job = state.jobs.get((problem.job, problem.election))
+    job = state.jobs.get(problem.job_key)
     run = job.find(problem.run) if job else None
     return run.tick_ms if run else 0

@@ -48,13 +48,14 @@ class DeliveryAttempts:
         return [full, fallback] if new or fallback != full else [full]
 
     def record_success(self, message: AlertMessage) -> None:
-        """Note that the receiver accepted a message."""
+        """Note that the receiver accepted a message, which may be a test alert."""
         self._refused.difference_update(map(_identity, message.notifications))
-        self._allow_retry()
-
-    def record_test_success(self) -> None:
-        """Note that the receiver accepted a test alert."""
-        self._allow_retry()
+        self._failures = 0
+        # A receiver that accepts one message may still refuse the others.
+        if self._refused:
+            self._was_first_sender = False  # the command works, so the warning ends with these notifications
+        else:
+            self.error = ""
 
     def record_failure(
         self, due: Sequence[Notification], error: str, now_ms: int, *, is_first_sender: bool
@@ -63,14 +64,6 @@ class DeliveryAttempts:
         self._refused.update(map(_identity, due))
         self._failures, self._failed_ms = self._failures + 1, now_ms
         self.error, self._was_first_sender = error, is_first_sender
-
-    def _allow_retry(self) -> None:
-        self._failures = 0
-        # A receiver that accepts one message may still refuse the others.
-        if self._refused:
-            self._was_first_sender = False  # the command works, so the warning ends with these notifications
-        else:
-            self.error = ""
 
 
 def _build_with_count(

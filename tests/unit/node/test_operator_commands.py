@@ -1,19 +1,24 @@
 """A pause is both saved and in effect, or neither, despite concurrent or cancelled requests."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leader.base import clock
+from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import LeadershipEndCause
 from leader.errors import Refused
 from leader.http_server.peers import PeerCredentials
+from leader.membership.entry import encode
 from leader.node.pause import NodePause, PauseStore
 from tests.support.polling import eventually
-from tests.unit.agent.offline_agent import offline_agent
+from tests.unit.agent.offline_agent import offline_agent, register_node_b
+from tests.unit.membership.test_registry import ENTRY
 
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
+LEASE_MS = 300_000
 
 
 @pytest.fixture
@@ -101,3 +106,47 @@ async def test_drain_after_restart_waits_for_jobs_that_may_reconnect(agent):
     agent.driver.guards.expect_reconnects(clock.now_ns() + 10**12)
     assert agent.controller.work("default")
     assert str(agent.controller.work("default")) == "what ran before the agent's restart"
+
+
+@pytest.mark.parametrize(
+    ("node", "age_ms", "refusal"),
+    [
+        ("c", 0, "no node is called c: the known nodes are b"),
+        ("b", LEASE_MS - 60_000, "b is alive"),
+        (
+            "b",
+            LEASE_MS + 60_000,
+            "b could not be removed from a majority of the Redis servers, so try again later: .",
+        ),
+    ],
+)
+async def test_forget_is_refused_for_an_unknown_or_live_node_or_without_a_majority(
+    agent, node, age_ms, refusal
+):
+    """The agent's only Redis server is down."""
+    register_node_b(agent, age_ms)
+    with pytest.raises(Refused, match=refusal):
+        await agent.controller.forget(node, OPERATOR)
+    assert "b" in agent.registry.nodes()
+
+
+async def test_forget_is_refused_for_this_node_although_its_entry_is_old(agent):
+    """Its entry is old after an outage."""
+    entry = RawNodeRegistryEntry("a", 2 * LEASE_MS, encode(replace(ENTRY, node="a")))
+    agent.registry.update("server", [entry], clock.now_ns())
+    with pytest.raises(Refused, match="a is alive"):
+        await agent.controller.forget("a", OPERATOR)
+
+
+async def test_forget_dates_the_departure_a_lease_after_the_last_entry(agent):
+    """A later date would make the node's jobs seem to be running."""
+    requests = []
+
+    async def remove_from_servers(node, age_ms):
+        requests.append((node, age_ms // LEASE_MS))
+        return {}
+
+    agent.controller._forget = remove_from_servers
+    register_node_b(agent, 3 * LEASE_MS)
+    await agent.controller.forget("b", OPERATOR)
+    assert (requests, dict(agent.registry.nodes())) == ([("b", 2)], {})
