@@ -43,6 +43,8 @@ def with_current_facts(
     outage = outage._replace(
         jobs={label: state.job_names.all_shown(jobs) for label, jobs in outage.jobs.items()}
     )
+    # A power cut from 02:00 to 02:40 explains the miss of 02:30. It also explains the interrupted run of
+    # 01:50, whose time is before the outage, so that one is found by its job.
     for index, notification in enumerate(updated):
         problem = notification.alert.problem
         was_interrupted = problem.kind == ProblemKind.INTERRUPTED and notification.reports_problem

@@ -45,6 +45,7 @@ class DeliveryAttempts:
         # The fallback leaves out earlier notifications, because the receiver may refuse their content.
         full = _build_with_count(build_message, due, MAX_TEXT_BYTES)
         fallback = _build_with_count(build_short_message, new or due, MAX_SHORT_TEXT_BYTES)
+        # A new alert gets two tries even with the same text. A retry does so only with a shorter one.
         return [full, fallback] if new or fallback != full else [full]
 
     def record_success(self, message: AlertMessage) -> None:
