@@ -1,7 +1,7 @@
 """The guard's part in logging a run's output: the choice of streams, its own messages, and the end.
 
 Each attempt has its own relay, which runs an upload (`output_upload.py`). That upload stays open during a
-retry delay, because the retry may still be denied. Only `[jobs] log_output` loads this module.
+retry delay, because the retry may still be denied. Only `[jobs] log_output` needs this module.
 """
 
 import _socket

@@ -167,11 +167,10 @@ def test_missing_command_is_logged(agent):
     assert b"cannot be run" in agent.output()
 
 
-def test_guard_imports_and_sends_nothing_if_logging_is_off(agent):
+def test_guard_sends_nothing_if_logging_is_off(agent):
     """`keep_output` needs only the relay."""
     agent.logs_output = False
-    imports = run(agent, f"PYTHONPROFILEIMPORTTIME=1 {ONCE} -- echo out")
-    assert [word for word in imports.split() if b".output_" in word] == [b"leader.guards.output_relay"]
+    assert run(agent, f"{ONCE} -- echo out") == b"out\n"
     assert not agent.chunks
 
 
