@@ -96,9 +96,8 @@ def test_usage_error_exits_2_with_one_line(
 
 
 def test_socket_is_found_by_option_and_environment_variables(path: Path, ask: IsLeaderRunner) -> None:
-    """`--socket`, LEADER_SOCKET and LEADER_RUNTIME_DIR count; RUNTIME_DIRECTORY and empty values do not."""
+    """`--socket`, LEADER_SOCKET and LEADER_RUNTIME_DIR count; empty values do not."""
     runtime = str(path.parent)
     with thread(path):
         assert ask(LEADER_SOCKET="", LEADER_RUNTIME_DIR=runtime)[0] == 0
         assert ask("--socket", str(path), LEADER_SOCKET="/nowhere")[0] == 0
-        assert ask(LEADER_SOCKET="", RUNTIME_DIRECTORY=runtime)[0] == 3

@@ -166,6 +166,7 @@ def test_check_as_root_uses_permissions_of_service_user(monkeypatch: pytest.Monk
         monkeypatch.setenv("LEADER_STATE_DIR", str(state))
         assert "good" in run("check", "--config", str(file))
         monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(file))
+        monkeypatch.delenv("LEADER_CONFIG")
         assert "good" in run("check")
         os.chown(state, NOBODY, NOBODY)
         with pytest.raises(ConfigurationError, match="user nobody can read"):

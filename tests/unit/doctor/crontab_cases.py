@@ -19,6 +19,13 @@ def finds(program: str, path: str) -> bool:
     return program in {"leader", "job"} and bool(FOLDERS & set(path.split(":")))
 
 
+def syntax_error_if_sh_is_dash(shell: str, line: str) -> str:
+    """Reject bash's process substitution for `sh`, even on a machine where that is bash."""
+    if shell == "sh" and "<(" in line:
+        return 'Syntax error: "(" unexpected'
+    return shell_syntax_error(shell, line)
+
+
 HOST = CronHostEnvironment(
     finds, USERS.__contains__, PROGRAM, DEBIAN, resolve_any_call, resolve_line, shell_syntax_error
 )
@@ -386,7 +393,7 @@ CASES = [
         + "LEADER_SHELL=/bin/bash; job <(job)\nLEADER_SHELL=/bin/bash\n"
         + EVERY
         + "job <(job)\n",
-        host=replace(HOST, check_syntax=shell_syntax_error),
+        host=replace(HOST, check_syntax=syntax_error_if_sh_is_dash),
     ),
     Case(
         "syntax",

@@ -105,8 +105,11 @@ def test_status_history_and_jobs_output_match_schemas(
     check(json_output(capsys, tmp_path, "jobs", "report"), "jobs", "job")
 
 
-def test_doctor_output_matches_schema(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_doctor_output_matches_schema(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The missing configuration and agent guarantee some findings."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     document = json_output(
         capsys, tmp_path, "doctor", "--config", str(tmp_path / "none"), "--timeout", "100ms"
     )
