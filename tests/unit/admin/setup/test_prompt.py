@@ -86,4 +86,4 @@ def test_ctrl_d_ends_the_prompt() -> None:
     """It raises an expected error, which the command prints as one sentence."""
     with prompt() as terminal:
         os.write(terminal, b"\x04")
-        read_until(terminal, b"Refused: no join token was given")
+        assert b"leader.errors.Refused" in read_until(terminal, b"no join token was given")
