@@ -178,7 +178,7 @@ def test_lsb_names_option_is_detected_in_cron_defaults(tmp_path: Path, line: str
 
 
 @pytest.mark.slow
-@pytest.mark.needs("root", "unshare", "busybox")
+@pytest.mark.needs("root", "unshare", "busybox-crond")
 def test_schedule_parser_matches_busybox_crond() -> None:
     """Each field is tested in each form. This needs a busybox with crond."""
     lines = [" ".join(["*"] * at + [word] + ["*"] * (4 - at)) for at in range(5) for word in FIELDS]

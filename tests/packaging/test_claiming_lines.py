@@ -232,7 +232,7 @@ def test_lines_claim_and_are_watched_under_debians_cron_with_dash(deb: Path) -> 
         assert_lines_claim_and_are_watched(nodes, Cron("cron", "dash"))
 
 
-@pytest.mark.needs("busybox")
+@pytest.mark.needs("busybox-crond")
 def test_lines_claim_and_are_watched_under_busybox(deb: Path) -> None:
     """The shell is a child of the daemon itself, and both are the same program."""
     with bare_machines(deb, ADDRESSES[:2]) as nodes:

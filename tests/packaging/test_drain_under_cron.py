@@ -141,7 +141,7 @@ def test_drain_waits_for_the_jobs_of_every_user_and_shell(deb: Path) -> None:
         assert_drain_waits_for_cron_jobs(node, "systemctl start cron")
 
 
-@pytest.mark.needs("busybox")
+@pytest.mark.needs("busybox-crond")
 def test_drain_waits_for_the_jobs_of_busybox(deb: Path) -> None:
     """Its jobs are children of the daemon itself."""
     with bare_machines(deb, ADDRESSES[:1]) as (node,):

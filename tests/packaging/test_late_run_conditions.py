@@ -24,7 +24,7 @@ from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.needs("root", "busybox", "gcc", "ip", "nsenter", "unshare"),
+    pytest.mark.needs("root", "busybox-crond", "gcc", "ip", "nsenter", "unshare"),
     pytest.mark.timeout(900),
 ]
 TIMEOUT_S, POLL_S = 180, 0.5

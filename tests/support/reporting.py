@@ -4,7 +4,7 @@ from collections.abc import Generator, Sequence
 
 import pytest
 
-from tests.support.requirements import IN_CI, IS_NON_ROOT_STAGE, SKIP_PREFIX, describe_remedies
+from tests.support.requirements import IN_CI, describe_remedies, is_expected_skip
 
 FIGURES_PROPERTY = "figures"
 """The report property that holds a test's statistics."""
@@ -98,7 +98,7 @@ class SkipReport:
         if not report.skipped or hasattr(report, "wasxfail"):
             return
         reason = _skip_reason(report)
-        if not (IS_NON_ROOT_STAGE and reason == f"{SKIP_PREFIX}root"):
+        if not is_expected_skip(reason):
             self._reasons[report.nodeid] = reason
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:

@@ -1,4 +1,4 @@
-"""The output and signal handling of `tests/conftest.py`, tested in separate pytest runs."""
+"""The output, environment and signal handling of `tests/conftest.py`, tested in separate pytest runs."""
 
 import os
 import shutil
@@ -32,6 +32,12 @@ NEEDS_ROOT = """
 from tests.support.requirements import skip_for
 def test_needs_root(): skip_for("root")
 """
+STANDARD_SETTINGS = """
+import subprocess, tempfile
+def test_settings():
+    assert subprocess.check_output(["sh", "-c", "umask; echo $TMPDIR"]).split() == [b"0022", b"/tmp"]
+    assert tempfile.gettempdir() == "/tmp"
+"""
 SIGNALS = """
 import os, signal, subprocess
 import pytest
@@ -58,7 +64,7 @@ PytestRun = subprocess.CompletedProcess[str]
 
 def run_pytest(sources: dict[str, str], *options: str, ci: bool, prefix: tuple[str, ...] = ()) -> PytestRun:
     """Run pytest on test files, given by name, with the project's conftest and after a command prefix."""
-    ci_variables = ("CI", "LEADER_TEST_NON_ROOT")
+    ci_variables = ("CI", "LEADER_TEST_MISSING")
     environ = {
         name: value for name, value in os.environ.items() if name not in ci_variables and "PYTEST" not in name
     }
@@ -110,12 +116,21 @@ def test_skipped_tests_are_listed_and_fail_the_run_in_ci(options: tuple[str, ...
     assert "1 passed, 3 skipped, 1 xfailed" in run.stdout.splitlines()[-1]
 
 
-def test_non_root_stage_excuses_only_skips_for_lack_of_root() -> None:
-    """A missing program still fails the run."""
-    run = run_pytest({"test_one.py": SKIPS + NEEDS_ROOT}, ci=True, prefix=("env", "LEADER_TEST_NON_ROOT=1"))
+def test_skip_passes_in_ci_only_for_what_the_machine_lacks_on_purpose() -> None:
+    """Any other missing program still fails the run."""
+    run = run_pytest(
+        {"test_one.py": SKIPS + NEEDS_ROOT}, ci=True, prefix=("env", "LEADER_TEST_MISSING=cron root")
+    )
     assert run.returncode == 1
     assert "test_skipped" in run.stdout
     assert "test_needs_root" not in run.stdout
+
+
+def test_umask_and_long_tmpdir_do_not_reach_the_tests(tmp_path: Path) -> None:
+    """Nor do they reach the programs that a test starts."""
+    prefix = ("sh", "-c", 'umask 077; TMPDIR=$0 exec "$@"', str(tmp_path))
+    run = run_pytest({"test_one.py": STANDARD_SETTINGS}, ci=True, prefix=prefix)
+    assert run.returncode == 0, run.stdout
 
 
 def test_skipped_tests_get_one_line_of_advice_outside_ci() -> None:

@@ -208,7 +208,7 @@ def test_listening_on_port_in_use_fails() -> None:
             TcpListener.open(address)
 
 
-@pytest.mark.needs("root")
+@pytest.mark.needs("root", "CAP_NET_ADMIN")
 @pytest.mark.parametrize("says", [b"", b"GET /v1/events HTTP/1.1\r\nHost: leader\r\n\r\n"])
 async def test_tcp_keepalive_closes_connection_of_vanished_client(
     path: Path, monkeypatch: pytest.MonkeyPatch, says: bytes

@@ -29,7 +29,7 @@ def install(root: Path, files: Mapping[str, str]) -> Path:
     return root
 
 
-@pytest.mark.needs("busybox")
+@pytest.mark.needs("busybox-crond")
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
