@@ -1,6 +1,6 @@
-"""Hides this machine's umask, temporary directory, cron, shell and agent, so that no result depends on them.
+"""Hides this machine's umask, temporary directory and agent, so that no result depends on them.
 
-`.ci/machines` runs `make test` on machines that differ in each of these.
+`debian_host.py` hides its cron and shell. The machines of `.ci/machines` differ in each of these.
 """
 
 import os
@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.child_process import ChildProcess
 from leader.base.paths import choose_client_socket
-from leader.jobs.crontab import host
-from leader.jobs.crontab.dialects import DEBIAN
-from leader.jobs.crontab.parser import CronHostEnvironment
+from leader.jobs.inventory import scan_client
+from tests.support import debian_host
 
 MAX_TMPDIR_BYTES = 16
 """A socket's path has at most 107 bytes, and one in `tmp_path` needs about 80 and the user's name."""
@@ -36,16 +36,14 @@ def use_short_temporary_directory() -> None:
         os.environ["TMPDIR"] = tempfile.tempdir = FALLBACK_TMPDIR
 
 
-def assume_debian_cron_and_shell() -> None:
-    """Make `local_host()` report Debian's cron, and dash as /bin/sh, in this process.
+def scan_as_on_debian(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the crontab scanner, which is a subprocess, assume Debian's cron and shell too."""
 
-    This is no fixture, because test modules call `local_host()` on import. They have imported it by name, so
-    the names that it uses are replaced instead. A test of another cron replaces `host.detect_cron` again.
-    """
-    host.detect_cron = lambda: DEBIAN
-    host.CronHostEnvironment = lambda *facts, **named: CronHostEnvironment(
-        *facts, **named | {"sh_is_dash": True}
-    )
+    def start(command: list[str], **options: object) -> ChildProcess:
+        words = [debian_host.__name__ if word == debian_host.SCANNER_MODULE else word for word in command]
+        return ChildProcess(words, **options)
+
+    monkeypatch.setattr(scan_client, "ChildProcess", start)
 
 
 def hide_installed_agent(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,10 +2,14 @@
 
 import pytest
 
-from tests.support.host_isolation import hide_installed_agent
+from tests.support.host_isolation import hide_installed_agent, scan_as_on_debian
 
 
 @pytest.fixture(autouse=True)
-def no_installed_agent(clean_environment: None, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: ARG001 - must come first
-    """Keep a command that names no socket or file away from this machine's agent and Redis servers."""
+def isolated_host(
+    clean_environment: None,  # noqa: ARG001 - it would remove these variables if it ran afterwards
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Hide this machine's agent and its configuration, and hide its cron from the crontab scanner."""
     hide_installed_agent(monkeypatch)
+    scan_as_on_debian(monkeypatch)

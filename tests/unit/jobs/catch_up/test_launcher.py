@@ -42,7 +42,9 @@ import os
 from leader.base import clock
 from leader.jobs.catch_up import launcher, stamps
 from leader.model.job_status import MissedRunStatus
+from tests.support.debian_host import assume_debian_cron_and_shell
 
+assume_debian_cron_and_shell()
 clock.wall_ms, launcher.cron_time_zone, launcher.CLAIM_TIMEOUT_NS = lambda: {now_ms}, lambda: "UTC", 0
 stamps._has_lasting_stamp = lambda user, *_: user == "nobody" and not os.read(0, 1)
 launcher.run_late_line = lambda local, *_, **__: print(local.guard.job, flush=True) or 0
