@@ -55,7 +55,7 @@ async def test_failing_alert_command_is_shown_only_while_its_node_is_alive(tmp_p
         ((FAILED_PREFIX + ALERTS,), {"a"}),
         ((NOTIFICATIONS,), {"b"}),
     ],
-    ids=str,
+    ids=["able", "sync failing", "alerts failed", "has a command"],
 )
 async def test_every_able_node_raises_alerts_for_the_log_unless_one_has_a_command(
     tmp_path, features, senders
