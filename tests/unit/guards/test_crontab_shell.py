@@ -1,14 +1,18 @@
-"""`leader-once`: its errors when a line cannot run, and the precedence of its settings."""
+"""`leader-once`: its calls, its errors when a line cannot run, and the precedence of its settings."""
 
 import os
+import pwd
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from leader.base import clock
 from leader.guards import crontab_shell
+from leader.guards.line_name import job_name_for_line
 from leader.guards.once import parse_gap_and_wait
+from tests.unit.guards.scripted_guard import response, scripted_guard
 
 UNDECIDED = 75
 HOUR_MS = 3_600_000
@@ -72,7 +76,10 @@ def test_invalid_line_setting_exits_2_with_one_line_error(
         assert told in sentence
 
 
-@pytest.mark.parametrize("arguments", [[], ["/run/job.sh"], ["--help"], ["-c"], ["-c", "true", "x"], ["-l"]])
+@pytest.mark.parametrize(
+    "arguments",
+    [[], ["/run/job.sh"], ["--help"], ["-c"], ["-c", "true", "x"], ["-l"], ["-l", "a", "-c", "true"]],
+)
 def test_unsupported_arguments_exit_2_and_suggest_leader_once(
     arguments: list[str], capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -115,3 +122,125 @@ def test_wait_is_shortened_to_fit_the_gap(
     """`leader once` refuses a wait after which a run could start twice."""
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     assert parse_gap_and_wait(crontab_shell.args_for_line(b"./a", {"LEADER_GAP": gap})) == expected
+
+
+@pytest.fixture
+def guard(directory, monkeypatch, capfd):
+    """A call whose claim is granted."""
+    with scripted_guard(directory, monkeypatch, capfd) as scripted:
+        yield scripted
+
+
+@pytest.mark.parametrize(
+    ("mark", "action", "fields"),
+    [
+        ("--manual", "start", {}),
+        ("--force", "start", {"force": True}),
+        ("--late=1000", "late", {"tick_ms": 1000}),
+    ],
+)
+def test_manual_or_late_call_claims_under_the_given_name(guard, mark, action, fields) -> None:
+    """`leader job run` and `leader job catch-up` call it like that."""
+    assert guard.call(crontab_shell.main, mark, "report", "-c", "work") == 0
+    assert guard.agent.bodies(action)[0].items() >= fields.items()
+    assert guard.starts[0].environment["LEADER_JOB"] == "report"
+
+
+@pytest.mark.parametrize("shell", ["", "/bin/cat"])
+def test_line_runs_in_leader_shell_or_else_in_sh(guard, monkeypatch, shell) -> None:
+    """SHELL names this program."""
+    monkeypatch.setenv("LEADER_SHELL", shell)
+    assert guard.call(crontab_shell.main, "-c", "work") == 0
+    assert guard.starts[0].argv == [shell or "/bin/sh", "-c", "work"]
+
+
+def test_line_that_calls_leader_once_is_executed_without_a_claim(guard, monkeypatch) -> None:
+    """Inside a second claim it could miss its own run."""
+    monkeypatch.setattr(crontab_shell, "exec_or_report", lambda _program, argv, _added: argv)
+    assert guard.call(crontab_shell.main, "-c", "leader once a -- b") == [
+        "/bin/sh",
+        "-c",
+        "leader once a -- b",
+    ]
+    assert guard.agent.requests == []
+
+
+@pytest.mark.parametrize(("user", "hashed"), [("backup", "backup"), ("", "cron-user")])
+def test_job_name_depends_on_the_given_or_current_user(monkeypatch, user, hashed) -> None:
+    """The scanner names the jobs of other users."""
+    monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
+    monkeypatch.setattr(pwd, "getpwuid", lambda _uid: SimpleNamespace(pw_name="cron-user"))
+    args = crontab_shell.args_for_line(b"work", {"LEADER_ELECTION": "reports"}, user)
+    assert args.positionals == [job_name_for_line(hashed, "reports", b"work")]
+
+
+@pytest.mark.parametrize("logname", ["app", ""])
+def test_user_without_a_passwd_entry_is_named_by_logname_or_uid(monkeypatch, logname) -> None:
+    """Containers often run under such a uid."""
+    monkeypatch.setattr(pwd, "getpwuid", {}.__getitem__)
+    monkeypatch.setenv("LOGNAME", logname)
+    assert crontab_shell.current_user() == (logname or str(os.getuid()))
+
+
+@pytest.fixture
+def reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the directory for the times of the last reports, which does not exist yet."""
+    monkeypatch.setattr(crontab_shell, "RATE_LIMIT_DIR", str(tmp_path / "reports"))
+    return tmp_path / "reports"
+
+
+@pytest.mark.usefixtures("reports")
+@pytest.mark.parametrize("caller", ["leader job run", "leader cron", "terminal"])
+def test_error_is_not_rate_limited_unless_cron_would_mail_it(guard, monkeypatch, caller) -> None:
+    """Somebody reads it, or it goes to a container's log."""
+    for action in ("claim", "start"):
+        guard.agent.respond(action, response(403, error="not allowed"))
+    guard.terminals = {2} if caller == "terminal" else set()
+    if caller == "leader cron":
+        monkeypatch.setenv("LEADER_CRON_START_FD", "0")
+    mark = ("--manual", "report") if caller == "leader job run" else ()
+    assert (guard.call(crontab_shell.main, *mark, "-c", "work"), guard.stderr) == (
+        75,
+        "leader-once: not allowed\n",
+    )
+
+
+@pytest.mark.usefixtures("reports")
+def test_refusal_and_outage_have_separate_rate_limits(guard) -> None:
+    """They need different repairs."""
+    guard.agent.respond("claim", response(403), response(claim="missed"), response(403))
+    printed = [guard.call(crontab_shell.main, "-c", "work") and bool(guard.stderr) for _ in range(3)]
+    assert printed == [True, True, False]
+
+
+@pytest.mark.usefixtures("reports")
+def test_error_is_reported_again_after_55_minutes(monkeypatch) -> None:
+    """So an hourly job reports every time. Each report begins a new period."""
+    due = []
+    for now_ms in (0, 0, 3_299_999, 3_300_000, 3_300_001):
+        monkeypatch.setattr(clock, "wall_ms", lambda now_ms=now_ms: 10 * HOUR_MS + now_ms)
+        due.append(crontab_shell.should_report("key"))
+    assert due == [True, False, False, True, False]
+
+
+@pytest.mark.parametrize("fault", ["other owner", "directory is a link", "file is a link"])
+def test_error_is_always_reported_if_its_time_cannot_be_stored_safely(reports, monkeypatch, fault) -> None:
+    """The directory is in /tmp, and nothing is written through a link."""
+    target = reports.with_name("target")
+    target.mkdir(0o700)
+    if fault == "directory is a link":
+        reports.symlink_to(target)
+    elif fault == "file is a link":
+        reports.mkdir(0o700)
+        (reports / "key").symlink_to(target / "key")
+    else:
+        monkeypatch.setattr(os, "getuid", lambda uid=os.getuid(): uid + 1)  # noqa: B008 - the real one
+    assert [crontab_shell.should_report("key") for _ in range(2)] == [True, True]
+    assert list(target.iterdir()) == []
+
+
+def test_damaged_time_of_the_last_report_suppresses_nothing(reports) -> None:
+    """It is replaced."""
+    reports.mkdir(0o700)
+    (reports / "key").write_bytes(b"\xff")
+    assert [crontab_shell.should_report("key") for _ in range(2)] == [True, False]
