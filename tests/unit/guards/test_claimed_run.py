@@ -3,15 +3,20 @@
 import errno
 import os
 import signal
+import subprocess
 import sys
+from contextlib import suppress
 
 import pytest
 
 from leader.api import run_reporting
+from leader.api.guard import guard_query
 from leader.api.lease_policy import NEVER_NS, REASON_NOT_LEADER, REASON_TIME_LIMIT
 from leader.base.durations import SECOND_NS
+from leader.errors import AgentUnreachable
 from leader.guards import output_relay
 from leader.guards.foreground import FORWARDED
+from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.guards.scripted_guard import NO_RESPONSE, TERM, Attempt, granted, response, scripted_guard
 
 WAITING = response(409, waiting=1, error="waiting for backup")
@@ -122,6 +127,38 @@ def test_result_that_the_agent_does_not_take_is_left_to_a_background_process(gua
     assert (guard.run(), forks) == (0, [10])
 
 
+BACKGROUND_REPORT = """
+import os, signal
+from leader.guards import claimed_run
+from leader.guards.signal_pipe import SignalPipe
+
+def describe(path, request):
+    state = (
+        os.getsid(0) == os.getpid(),
+        os.getcwd(),
+        len(os.listdir("/proc/self/fd")) - 1,
+        signal.set_wakeup_fd(-1),
+        signal.getsignal(signal.SIGTERM).name,
+        signal.pthread_sigmask(signal.SIG_BLOCK, ()),
+    )
+    with open(path, "a") as file:
+        file.write(repr(state))
+
+claimed_run.retry_end_report = describe
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+with SignalPipe({signal.SIGTERM}):
+    claimed_run.retry_report_in_background("socket", b"")
+    print(os.wait()[1])
+"""
+
+
+def test_background_process_is_detached_and_can_be_terminated(tmp_path):
+    """It holds no file, so it delays neither cron's mail nor a `flock`. The socket's path is relative."""
+    command = [sys.executable, "-c", BACKGROUND_REPORT]
+    assert subprocess.check_output(command, cwd=tmp_path, timeout=WAIT_TIMEOUT_S) == b"0\n"
+    assert (tmp_path / "socket").read_text() == "(True, '/', 0, -1, 'SIG_DFL', set())"
+
+
 def test_connection_is_closed_before_the_result_is_reported(guard):
     """The run counts as active for as long as it is open."""
     received = []
@@ -200,10 +237,20 @@ def test_time_limit_counts_from_the_start_of_the_command(guard, options, limit_s
 
 @pytest.mark.parametrize(("options", "has_lease"), [((), True), (("--force",), False)])
 def test_stop_on_loss_binds_the_command_to_the_lease_unless_the_run_is_forced(guard, options, has_lease):
-    """A claimed run may register even with an agent that is handing over."""
+    """A forced run needs no leadership."""
     assert guard.run("--stop-on-loss", *options) == 0
     (start,) = guard.starts
     assert (start.lease is not None, start.policy.term) == (has_lease, TERM if has_lease else 0)
+
+
+def test_stop_on_loss_registers_the_run_as_granted(guard):
+    """Even an agent that is handing over must accept it."""
+    guard.run("--stop-on-loss")
+    with suppress(AgentUnreachable):
+        guard.starts[0].lease.open_guard(guard.time.BOOT_NS + 60 * SECOND_NS)
+    assert guard.agent.requests[-1][0].endswith(
+        guard_query(is_granted=True, stops_on_drain=False, service="")
+    )
 
 
 @pytest.mark.parametrize(("term", "waited_s", "events"), [(0, 5, []), (TERM + 1, 0, ["leave"])])

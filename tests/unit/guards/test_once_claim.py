@@ -1,4 +1,4 @@
-"""`leader once` until its claim is decided: its options, its request, and its messages."""
+"""`leader once` until its claim is decided: its options, its request and its messages."""
 
 import os
 from types import SimpleNamespace

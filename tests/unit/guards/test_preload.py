@@ -107,6 +107,13 @@ def test_guard_with_a_prompt_claim_imports_nothing_after_asking_for_its_turn(gua
     assert guard.has_imported("leader.guards.output_log") == ("log_output" in headers)
 
 
+def test_prompt_call_imports_no_module_that_its_run_does_not_need(guard):
+    """Each would slow down every job."""
+    assert guard.run(with_preload_delay(1_000_000), *ONCE) == 3
+    optional = "api.waiting", "guards.lease", "guards.retries", "guards.output_relay", "guards.output_log"
+    assert [module for module in optional if guard.has_imported(f"leader.{module}")] == []
+
+
 def test_crontab_shell_imports_nothing_after_waiting_in_vain(guard):
     """It limits the rate of its error message with a file."""
     guard.agent.respond("claim", NO_RESPONSE, response(claim="missed"))
