@@ -70,7 +70,7 @@ class ClaimDriver:
     def time_out(self, instances: Iterable[str]) -> list[PerServerRunOperation]:
         """End the requests to these instances without a reply, and return the next requests."""
         for name in instances:
-            self.claimer.on_timeout(name, self.now)
+            self.claimer.on_timeout(name)
         return self.step()
 
     def answer(

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from leader.base import clock
+from leader.jobs.claims.run_cache import MAX_CACHED_RUNS
 from leader.jobs.claims.runs import ClaimScheduledRun
 from leader.model.runs import RunState
 from tests.unit.jobs.claims.claim_driver import HOLDER
@@ -54,6 +55,16 @@ async def test_follower_returns_as_soon_as_the_leaders_start_is_published(node):
     assert node.recorded_states() == {"of-b": "running"}
 
 
+async def test_start_that_is_too_old_for_the_cache_does_not_disturb_a_waiting_call(node):
+    """A server that was restored from a backup shows it."""
+    node.cluster.leads = False
+    decision = await node.begin()
+    for minutes in range(1, MAX_CACHED_RUNS + 2):
+        node.runs.on_published_run(run_of("b", RunState.DONE, ago_s=60 * minutes, nonce=str(minutes)))
+    node.cluster.leads = True
+    assert await decision == "yours"
+
+
 async def test_timed_out_claim_is_retried_until_it_is_granted(node):
     """Two servers hang for the first second."""
     node.slow_down_claims(0, 5, 5)
@@ -68,8 +79,7 @@ async def test_timed_out_claim_is_retried_until_it_is_granted(node):
 async def test_second_call_of_a_job_claims_nothing_while_the_first_is_in_flight(node):
     """Two claims could split the votes, so that neither starts."""
     node.slow_down_claims()
-    first, second = await node.begin(), await node.begin(nonce="second")
-    assert (await first, await second) == ("yours", "taken")
+    assert await asyncio.gather(node.decide(), node.decide(nonce="second")) == ["yours", "taken"]
     assert {claim.run.nonce for each in node.servers for claim in each.received(ClaimScheduledRun)} == {
         "mine"
     }
@@ -97,15 +107,16 @@ async def test_next_tick_of_a_job_starts_after_the_gap(node):
 
 
 async def test_hand_over_is_blocked_only_while_a_claim_is_in_flight(node):
-    """The servers take 0.2 s to confirm the holder. Then one grants the claim before the others."""
+    """The servers take 0.2 s to confirm the holder. Then one grants the claim 0.5 s before the others."""
     node.slow_down_claims(0, 0.5, 0.5)
     for server in node.servers:
         server.delay_s = 0.2
-    decision, blocks = await node.begin(), []
-    for elapsed_s in (0.1, 0.3, 0.5, 1):
-        await node.wait_until(elapsed_s)
-        blocks.append(node.guards.count("default"))
-    assert (await decision, blocks) == ("yours", [0, 1, 1, 0])
+    decision, unblocked_s = await node.begin(), []
+    assert node.guards.count("default") == 0
+    await node.wait_until(0.3)
+    node.guards.on_finished = lambda _election, _term: unblocked_s.append(node.elapsed_s)
+    node.guards.stop_jobs("default", HOLDER.term)
+    assert (await decision, unblocked_s) == ("yours", [0.9])
 
 
 async def test_hand_over_does_not_wait_for_the_disk_after_a_claim_is_won(node):
@@ -178,7 +189,8 @@ async def test_waiting_call_is_dropped_if_the_clock_steps_by_its_gap(node, virtu
 
 
 async def test_call_that_was_left_to_the_former_cluster_is_taken(node):
-    """Nothing is claimed on the new servers."""
+    """Nothing is claimed on the new servers, and their disable does not make it a skip."""
+    node.disable_job()
     node.cluster.has_moved = True
     assert (await node.decide(), node.stored_states()) == ("taken", [{}] * 3)
 

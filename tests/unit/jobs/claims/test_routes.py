@@ -136,7 +136,7 @@ async def test_connection_is_reusable_after_claim(path):
         ("report/claim", {"rerun_interrupted": 1}, "true or false"),
         ("report/claim", {"nonce": "a b"}, "cannot be a name"),
         ("a%2Fb/claim", {}, "cannot be a name"),
-        ("report/end", {}, "nonce"),
+        ("report/end", {}, "nonce of the claim is missing"),
         ("report/end", {"nonce": NONCE, "state": "gone"}, "done, failed, stopped"),
         ("report/end", {"nonce": NONCE, "code": 256}, "code"),
     ],

@@ -126,6 +126,7 @@ def api(node) -> ClaimApi:
         ({"overlap": "skip"}, {"overlaps": False}),
         ({"no_catch_up": True}, {"has_catch_up": False}),
         ({"settings": {"rerun_ms": 1}}, {"has_rerun": True}),
+        ({"settings": {"rerun_ms": None}}, {"has_rerun": False}),
         ({"wait_ms": 35_000}, {"wait_ms": 35_000}),
         ({"by_hand": True}, {"by_hand": True, "wait_ms": 2 * LEASE_MS}),
     ],
@@ -316,3 +317,10 @@ async def test_result_is_recorded_even_without_a_free_slot(api, node):
 async def test_stop_cause_that_is_no_name_gets_400(api):
     """All nodes store and display it."""
     assert (await api.post("end", state="stopped", stop_cause="two words"))[0] == 400
+
+
+async def test_result_that_no_majority_stores_within_two_seconds_gets_202(api, node):
+    """The guard then repeats its report."""
+    node.servers[0].refuses = node.servers[1].refuses = True
+    response = await api.route("end", state="done").produce()
+    assert (response.status, json.loads(response.body), node.elapsed_s) == (202, {"recorded": False}, 2)

@@ -263,6 +263,8 @@ def test_job_with_the_oldest_last_call_is_evicted_completely(cache, monkeypatch)
     assert (cache.jobs(), set(cache.revisions())) == ([("j", "default"), ("l", "default")], {"j", "l"})
     assert {known.run.job for known in cache.running("a")} == {"j", "l"}
     assert cache.runs_to_rewrite("a", (), "k") == []
+    cache.on_published(run("newest", job="n"), 0)
+    assert cache.jobs() == [("j", "default"), ("n", "default")]
 
 
 def test_dropped_job_leaves_the_same_name_in_another_election_alone(cache):
@@ -284,5 +286,5 @@ def test_starts_within_the_default_gap_of_the_newest_are_rewritten(cache, earlie
     """They are attempts of the same tick. Runs that the server has are not written again."""
     runs = [run_called_at(HOUR_MS - earlier_ms, "old"), run_called_at(HOUR_MS, "new")]
     cache.on_reply("1", runs, 0)
-    assert [known.run.nonce for known in cache.runs_to_rewrite("a", ())] == rewritten
+    assert [known.run.nonce for known in cache.runs_to_rewrite("a", (), "j")] == rewritten
     assert cache.runs_to_rewrite("a", runs) == []

@@ -229,6 +229,22 @@ async def test_refresh_waits_for_a_slow_server_unless_it_is_time_limited(node, o
     assert set(await node.runs.refresh(**options)) == set(replied)
 
 
+async def test_refresh_reads_runs_only_from_servers_on_which_they_have_changed(node):
+    """The others are asked only for their digests."""
+    node.servers[0].store(run_of("b"))
+    await node.runs.refresh()
+    assert [len(server.batches) for server in node.servers] == [1, 0, 0]
+
+
+async def test_pages_of_a_refresh_grow_although_one_server_is_far_away(node):
+    """Its long round trip is no congestion."""
+    node.servers[2].delay_s, node.servers[2].min_round_trip_ns = 0.2, SECOND_NS // 5
+    for number in range(7):
+        node.store(run_of("b", job=f"job-{number}"))
+    await node.runs.refresh()
+    assert [len(batch) for batch in node.servers[0].batches] == [1, 2, 4]
+
+
 # The silence of other nodes.
 
 
