@@ -66,13 +66,22 @@ async def test_later_start_cancels_only_a_late_call(node, nonce, expected):
     assert await node.decide(nonce=nonce, tick_ms=tick_ms, checked_term=HOLDER.term) == expected
 
 
-async def test_interrupted_run_with_rerun_does_not_veto_the_next_scheduled_run(node):
-    """Only a late call must have asked to repeat it."""
-    interrupted = run_of("b", ago_s=120)
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        pytest.param({"nonce": LATE_NONCE}, "taken", id="late"),
+        pytest.param({"nonce": LATE_NONCE, "has_rerun": True}, "yours", id="rerun"),
+        pytest.param({}, "yours", id="scheduled"),
+    ],
+)
+async def test_late_call_repeats_an_interrupted_run_only_if_it_has_asked_to(node, fields, expected):
+    """The run had `LEADER_RERUN`, and the servers have lost it. The history has known it for two minutes."""
+    interrupted = run_of("b")
     node.history.record(interrupted, 45_000)
     JobRunControl(node.history).open_ticket(interrupted, JobSettings({RERUN: 3_600_000}), is_waiting=False)
     node.history.record(replace(interrupted, state=RunState.INTERRUPTED))
-    assert await node.decide() == "yours"
+    await node.wait_until(120)
+    assert await node.decide(**fields, tick_ms=interrupted.tick_ms, checked_term=HOLDER.term) == expected
 
 
 async def test_call_just_after_a_late_start_counts_as_the_same_run(node):
