@@ -1,9 +1,10 @@
 """The Prometheus metrics for an agent's state and counters."""
 
+from collections import Counter
+
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.agent.counters import AgentMetricCounters
-from leader.election.latency import LatencyHistogram
+from leader.agent.counters import AgentEventCounters
 from leader.http_server.http import HttpRequest
 from tests.unit.api.fakes import FakeSource, respond
 
@@ -31,11 +32,10 @@ def test_election_counters_are_exported_at_zero_from_start() -> None:
 
 def test_counters_are_exported_with_their_labels() -> None:
     """The labels are election and cause, job and result, or kind."""
-    counted = AgentMetricCounters(
-        gained={"default": 3},
-        lost={("default", "paused"): 2},
-        incidents={"frozen": 1},
-        round_trips={"unknown": LatencyHistogram(((0.1, 1),), 1, 0.1)},
+    counted = AgentEventCounters(
+        gained=Counter({"default": 3}),
+        lost=Counter({("default", "paused"): 2}),
+        incidents=Counter({"frozen": 1}),
     )
     values = samples(FakeSource(counted=counted, run_counts={("report", "missed"): 4}))
     assert values["leader_leaderships_gained_total", (("election", "default"),)] == 3

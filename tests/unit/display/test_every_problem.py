@@ -12,7 +12,7 @@ from functools import partial
 
 import pytest
 
-from leader.agent.counters import AgentMetricCounters
+from leader.agent.counters import AgentEventCounters
 from leader.agent.metrics import JobMetricsSnapshot, MetricsSnapshot, register_metrics_route
 from leader.agent.status_routes import register_verdict_route
 from leader.alerts.messages import build_message
@@ -296,7 +296,7 @@ def kinds_in_metrics(verdict: Verdict) -> set[str]:
     register_metrics_route(
         router.feature("metrics"),
         lambda: one_step(JobMetricsSnapshot((), (), problems, ())),
-        lambda _of_jobs: MetricsSnapshot(verdict.view, True, AgentMetricCounters(), problems),
+        lambda _of_jobs: MetricsSnapshot(verdict.view, True, AgentEventCounters(), problems),
     )
     text = router.respond(HttpRequest("GET", "/metrics")).body.decode()
     return set(re.findall(r'^leader_problems\{kind="(.*)"\} [1-9]', text, re.MULTILINE))
