@@ -12,7 +12,7 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -377,12 +377,10 @@ class AgentProcessRunner:
 async def _watch_configuration(agent: Agent, load: Callable[[], Config]) -> None:
     """Check the configuration file once a minute, until cancelled."""
 
-    def sleep() -> Awaitable[int]:
-        return agent.heartbeats.sleep(MINUTE_NS)
-
     def publish(is_refused: bool) -> None:  # noqa: FBT001 - a callback
         agent.features.is_config_refused = is_refused
 
+    sleep = partial(agent.heartbeats.sleep, MINUTE_NS)
     await watch_configuration(agent.config.source, load, agent.status.running_quorum, sleep, publish)
 
 

@@ -40,14 +40,14 @@ AllJobsAction = Callable[[JobManagementService, JsonRequestBody, PeerCredentials
 
 
 class JobListRoutes:
-    """The read-only routes that list jobs. The service is looked up for each request.
+    """The read-only routes that list jobs.
 
     `refresh_runs` updates the named job's history from Redis, and `views` returns it. "" means all jobs.
     """
 
     def __init__(
         self,
-        service: Callable[[], JobManagementService],
+        service: JobManagementService,
         refresh_runs: Callable[[str], Awaitable[object]],
         views: Callable[[str], Steps[list[JobView]]],
     ) -> None:
@@ -85,7 +85,7 @@ class JobListRoutes:
             return json_response(200, found[0])
 
         async def produce() -> HttpResponse:
-            names = self._service().names()
+            names = self._service.names()
             if candidates := names.candidates(job):
                 return _ambiguous_job(job, candidates)
             await self._refresh_runs(exact := names.resolve(job))
@@ -97,23 +97,23 @@ class JobListRoutes:
         """Respond with the status of all jobs or, if `job` is given, the status and runs of that job."""
 
         def compute(exact: str) -> Steps[HttpResponse]:
-            report = yield from self._service().report(exact)
+            report = yield from self._service.report(exact)
             if job and not report.jobs:
-                return (yield from _no_such_job(self._service(), job))
+                return (yield from _no_such_job(self._service, job))
             content = (yield from with_node_groups(report)) if request.query == NODE_GROUPS_QUERY else report
             return (yield from json_response_in_steps(content))
 
         async def produce() -> HttpResponse:
-            exact = await resolve_job(self._service(), job)
+            exact = await resolve_job(self._service, job)
             return await respond_in_slices(request, compute(exact)) if isinstance(exact, str) else exact
 
         return deferred(produce)
 
 
 class JobControlRoutes:
-    """The routes for an operator's actions on jobs. The service is looked up for each request."""
+    """The routes for an operator's actions on jobs."""
 
-    def __init__(self, service: Callable[[], JobManagementService], permissions: ApiPermissions) -> None:
+    def __init__(self, service: JobManagementService, permissions: ApiPermissions) -> None:
         self._service = service
         self._permissions = permissions
 
@@ -134,7 +134,7 @@ class JobControlRoutes:
             return self._permissions.deny(request, denial)
 
         async def execute() -> HttpResponse:
-            return json_response(200, await action(self._service(), JsonRequestBody(request.body), peer))
+            return json_response(200, await action(self._service, JsonRequestBody(request.body), peer))
 
         return self._respond(request, execute)
 
@@ -145,7 +145,7 @@ class JobControlRoutes:
         # The service checks who owns the job. A user may read their output even if they may not run jobs.
         if peer is None or (denial and action != "logs"):
             return self._permissions.deny(request, denial)
-        return self._respond(request, lambda: _execute(self._service(), ACTIONS[action], job, request, peer))
+        return self._respond(request, lambda: _execute(self._service, ACTIONS[action], job, request, peer))
 
     def _respond(self, request: HttpRequest, execute: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
         async def produce() -> HttpResponse:
