@@ -52,8 +52,7 @@ def detect_cron(root: Path = Path("/")) -> CronDialect:
     # Many machines have BusyBox only as a rescue shell, so it counts only if no other cron is installed.
     for program in DAEMONS if has_generator else (*DAEMONS, BUSYBOX_PROGRAM):
         if dialect := _identify(root, program):
-            path = default_path(root, dialect)
-            return dialect if path == dialect.path else replace(dialect, path=path)
+            return replace(dialect, path=default_path(root, dialect))
     return SYSTEMD if has_generator else DEBIAN
 
 
@@ -91,21 +90,15 @@ def spool_names(root: Path, directory: str) -> tuple[str, ...]:
 
 def _cronie_dialect(binary: bytes) -> CronDialect:
     path, version = COMPILED_PATH.search(binary), CRONIE_VERSION.search(binary)
-    return replace(
-        CRONIE,
-        path=path[1].decode() if path else CRONIE.path,
-        has_strict_fields=version is not None
-        and (int(version[1]), int(version[2])) >= FIRST_WITH_STRICT_FIELDS,
-    )
+    is_strict = version is not None and (int(version[1]), int(version[2])) >= FIRST_WITH_STRICT_FIELDS
+    return replace(CRONIE, path=path[1].decode() if path else CRONIE.path, has_strict_fields=is_strict)
 
 
 def _debian_dialect(root: Path, binary: bytes) -> CronDialect:
     dialect = LSB_DEBIAN if uses_lsb_names(root / "etc/default/cron") else DEBIAN
     if QUOTED_PRINTABLE.encode() in binary:
         dialect = replace(dialect, mail_encoding=QUOTED_PRINTABLE)
-    if debian_revision(root) >= FIRST_WITH_EMPTY_VALUES:
-        return replace(dialect, allows_empty_values=True)
-    return dialect
+    return replace(dialect, allows_empty_values=debian_revision(root) >= FIRST_WITH_EMPTY_VALUES)
 
 
 def debian_revision(root: Path) -> int:

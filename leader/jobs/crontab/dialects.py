@@ -408,12 +408,8 @@ def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> S
     last = field.high if part["all"] else _number(part["last"], field) if part["dash"] else first
     step = _number(part["step"] or "0") if part["slash"] else 1
     is_single = not part["all"] and not part["dash"]
-    if (
-        first is None
-        or last is None
-        or step is None
-        or (is_single and part["slash"] and not cron.wraps_ranges)
-    ):
+    has_invalid_step = is_single and part["slash"] and not cron.wraps_ranges
+    if first is None or last is None or step is None or has_invalid_step:
         return None
     if not (field.low <= first <= field.high and field.low <= last <= field.high):
         return None

@@ -59,6 +59,10 @@ class CronEntry:
     mails_only_failures: bool = False
     """Whether cronie's `-n` precedes the command."""
 
+    def variables(self, cron: CronDialect) -> Mapping[str, str]:
+        """Return the settings that cron passes to the command."""
+        return self.settings if cron.supports_variables else {}
+
     def zone_name(self, cron: CronDialect) -> str:
         """Return the entry's CRON_TZ, or "" if cron uses the machine's time zone for it."""
         return self.settings.get("CRON_TZ", "") if cron.supports_time_zone else ""
@@ -160,9 +164,8 @@ def _entry(
     Raises:
         CronSyntaxError: the line is not a valid entry.
     """
-    schedule_start = indent + (
-        cron.supports_random and line[indent] == "-"
-    )  # cronie: a leading - disables logging
+    is_unlogged = cron.supports_random and line[indent] == "-"  # cronie's mark
+    schedule_start = indent + is_unlogged
     words = 1 if line.startswith("@", schedule_start) else len(FIELDS)
     start = schedule_start
     for _ in range(words):

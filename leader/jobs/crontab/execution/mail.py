@@ -47,10 +47,8 @@ class CronMail:
             mailer = context.start(self.command, subprocess.DEVNULL)
         except (OSError, ValueError) as error:
             raise Refused(f"its output cannot be mailed: {describe_error(error)}") from None
-        with (
-            contextlib.suppress(BrokenPipeError),
-            mailer,
-        ):  # the exit code reports a mailer that stops reading
+        # The exit code reports a mailer that stops reading.
+        with contextlib.suppress(BrokenPipeError), mailer:
             if mailer.stdin:
                 mailer.stdin.write(encode("\n".join((*self.header, "", ""))))
                 while line := body.readline(MAX_READ_BYTES):
@@ -139,9 +137,8 @@ def _common_fields(user: str, command: str, variables: Mapping[str, str], encodi
 
 def _quoted_printable(line: bytes) -> bytes:
     """Encode a line, or a part of one. Only its newline stays a line break."""
-    return binascii.b2a_qp(line.removesuffix(b"\n"), istext=False) + (
-        b"\n" if line.endswith(b"\n") else b"=\n"
-    )
+    line_break = b"\n" if line.endswith(b"\n") else b"=\n"
+    return binascii.b2a_qp(line.removesuffix(b"\n"), istext=False) + line_break
 
 
 def _expand(text: str, variables: Mapping[str, str]) -> str:
