@@ -121,11 +121,8 @@ class JobControlRoutes:
         """Register the routes."""
         for action in ACTIONS:
             routes.post("/v1/jobs/{job+}/" + action, partial(self._act, action), reason="needs permission")
-        act, reason = self._act_on_all, "needs permission"
-        routes.post("/v1/all-jobs/disable", partial(act, _disable_all), reason=reason)
-        routes.post("/v1/all-jobs/enable", partial(act, _enable_all), reason=reason)
-        # It changes nothing, but it starts a sync, which not every reader may do.
-        routes.post("/v1/all-jobs/active-runs", partial(act, _active_runs), reason=reason)
+        for name, act in ALL_JOBS_ACTIONS.items():
+            routes.post(f"/v1/all-jobs/{name}", partial(self._act_on_all, act), reason="needs permission")
 
     def _act_on_all(self, action: AllJobsAction, request: HttpRequest) -> HttpResponse:
         peer = request.peer
@@ -233,21 +230,6 @@ def _parse_disable(body: JsonRequestBody) -> tuple[str, int | None]:
     return body.text("reason", MAX_REASON_CHARS), for_ms
 
 
-async def _disable_all(service: JobManagementService, body: JsonRequestBody, peer: PeerCredentials) -> object:
-    return await service.disable_all(*_parse_disable(body), peer)
-
-
-async def _enable_all(service: JobManagementService, _body: JsonRequestBody, peer: PeerCredentials) -> object:
-    return await service.enable_all(peer)
-
-
-async def _active_runs(
-    service: JobManagementService, body: JsonRequestBody, _peer: PeerCredentials
-) -> object:
-    caller = body.text("within_job", MAX_NAME_LENGTH), body.text("within_election", MAX_NAME_LENGTH)
-    return await service.active_runs(*caller)
-
-
 async def _disable(
     service: JobManagementService, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
@@ -299,4 +281,12 @@ ACTIONS: dict[str, JobAction] = {
     "clear": _clear,
     "stop": _stop,
     "logs": _logs,
+}
+ALL_JOBS_ACTIONS: dict[str, AllJobsAction] = {
+    "disable": lambda service, body, peer: service.disable_all(*_parse_disable(body), peer),
+    "enable": lambda service, _body, peer: service.enable_all(peer),
+    # It changes nothing, but it starts a sync, which not every reader may do.
+    "active-runs": lambda service, body, _peer: service.active_runs(
+        body.text("within_job", MAX_NAME_LENGTH), body.text("within_election", MAX_NAME_LENGTH)
+    ),
 }

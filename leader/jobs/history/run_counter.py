@@ -36,17 +36,13 @@ class RunOutcomeCounter:
                 self.counts[run.job] = Counter(dict.fromkeys(COUNTED_STATES, 0))
             if len(self.counts) > MAX_JOBS:
                 del self.counts[next(iter(self.counts))]
-            counted_rank = self._counted_ranks.get(run.nonce)
-            self._remember_rank(run.nonce, max(counted_rank or 0, run.state.rank))
+            counted_rank = self._counted_ranks.pop(run.nonce, None)
+            self._counted_ranks[run.nonce] = max(counted_rank or 0, run.state.rank)
+            if len(self._counted_ranks) > MAX_COUNTED_RUNS:
+                self._counted_ranks.popitem(last=False)
             is_new = counted_rank is None or counted_rank < run.state.rank
             is_recent = counted_rank is not None or now - run.age_ms * MILLISECOND_NS >= self._started_at
             # Like a skipped run, a cancelled wait has no outcome.
             is_cancelled = run.state is RunState.STOPPED and run.code == CANCELLED_WAIT_CODE
             if run.state in COUNTED_STATES and is_new and is_recent and not is_cancelled:
                 self.counts[run.job][shown_state(run.nonce, run.state)] += 1
-
-    def _remember_rank(self, nonce: str, rank: int) -> None:
-        self._counted_ranks[nonce] = rank
-        self._counted_ranks.move_to_end(nonce)
-        if len(self._counted_ranks) > MAX_COUNTED_RUNS:
-            self._counted_ranks.popitem(last=False)
