@@ -62,17 +62,13 @@ class DemoCronScheduler:
         self._group = 0
         self._environment = clean_environment()
         self._lock = threading.Lock()
-        self._started = 0
+        self.started = 0
+        """The number of scheduled runs started so far, which is also the index of the next one."""
         self._offset = 0
         self._nodes_by_run: dict[int, list[str]] = {}
         self._calls: list[tuple[int, subprocess.Popen[bytes]]] = []
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="crontab")
-
-    @property
-    def started(self) -> int:
-        """The number of scheduled runs started so far, which is also the index of the next one."""
-        return self._started
 
     def ticks(self, numbers: range) -> list[DemoTick]:
         """Return the current state of these scheduled runs, which must be below `started`."""
@@ -85,7 +81,7 @@ class DemoCronScheduler:
 
     def totals(self, first: int = 0) -> DemoRunTotals:
         """Count the scheduled runs from number `first` on."""
-        return summarize_ticks(self.ticks(range(first, self._started)))
+        return summarize_ticks(self.ticks(range(first, self.started)))
 
     def _read_new_runs(self) -> None:
         with self._file.open() as file:
@@ -112,8 +108,18 @@ class DemoCronScheduler:
 
     def start_line(self, line: str, **variables: str) -> list[subprocess.Popen[bytes]]:
         """Start a crontab line on all nodes at once, through `leader-once`."""
-        variables["PLACE"] = str(self._file.parent)
-        return [self._start([*leader_once_command(), "-c", line], node, variables) for node in self._nodes]
+        environment = {**self._environment, **variables, "PLACE": str(self._file.parent)}
+        return [
+            subprocess.Popen(
+                [*leader_once_command(), "-c", line],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                env={**environment, "NODE": node.name, "LEADER_SOCKET": str(node.socket)},
+                process_group=self._group,
+            )
+            for node in self._nodes
+        ]
 
     def recorded_nodes(self, file_name: str) -> list[str]:
         """Return the node names that a sample crontab line has appended to this file."""
@@ -124,21 +130,9 @@ class DemoCronScheduler:
         next_ns = clock.now_ns()
         while not self._stopping.wait(max(0, next_ns - clock.now_ns()) / SECOND_NS):
             next_ns = clock.now_ns() + TICK_NS
-            tick = self._started
+            tick = self.started
             line = f"LEADER_JOB=job-{tick % JOB_NAMES} {GAP_SETTING}; {JOB}"
             calls = self.start_line(line, TICK=str(tick), FILE=str(self._file))
             with self._lock:
                 self._calls += [(tick, call) for call in calls]
-                self._started += 1
-
-    def _start(
-        self, command: list[str], node: DemoNode, variables: dict[str, str]
-    ) -> subprocess.Popen[bytes]:
-        return subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            env={**self._environment, **variables, "NODE": node.name, "LEADER_SOCKET": str(node.socket)},
-            process_group=self._group,
-        )
+                self.started += 1

@@ -17,7 +17,6 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from types import FrameType
 
 from leader.admin.demo.local_servers import LocalRedisServers
 from leader.base.files import check_directory_owner, open_regular_file, read_stripped
@@ -111,7 +110,7 @@ def _lock(directory: Path) -> int:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             check_directory_owner(directory)
-            descriptor = open_regular_file(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
+            descriptor = open_regular_file(directory / _LOCK_NAME, os.O_RDWR | os.O_CREAT, 0o600)
         except FileNotFoundError:
             continue
         except FileExistsError:  # also raised if the directory is removed during mkdir
@@ -120,25 +119,20 @@ def _lock(directory: Path) -> int:
             continue
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         with contextlib.suppress(FileNotFoundError):
-            if os.path.samestat(lock_file(directory).stat(), os.fstat(descriptor)):
+            if os.path.samestat((directory / _LOCK_NAME).stat(), os.fstat(descriptor)):
                 return descriptor
         os.close(descriptor)
 
 
 def try_lock(directory: Path) -> int | None:
     """Try to lock `directory` without blocking; return the lock's file descriptor, or None if it is busy."""
-    descriptor = os.open(lock_file(directory), os.O_RDWR | os.O_CREAT, 0o600)
+    descriptor = os.open(directory / _LOCK_NAME, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:
         os.close(descriptor)
         return None
     return descriptor
-
-
-def lock_file(directory: Path) -> Path:
-    """Return the lock file's path. Its inode changes when the directory is recreated."""
-    return directory / _LOCK_NAME
 
 
 def _connect(directory: Path) -> socket.socket | None:
@@ -230,7 +224,7 @@ def _startup_error(directory: Path) -> str:
 def supervise() -> None:
     """Run the development Redis servers until the last agent disconnects, then delete their files."""
     directory, count, program, descriptor = sys.argv[1:]
-    signal.signal(signal.SIGTERM, _exit_on_signal)
+    signal.signal(signal.SIGTERM, lambda _signal, _frame: sys.exit())
     listener = socket.socket(fileno=int(descriptor))
     supervisor = _DevAgentConnectionTracker(Path(directory), listener)
     try:
@@ -239,10 +233,6 @@ def supervise() -> None:
     except RedisServerUnusableError as error:
         sys.exit(str(error))
     supervisor.remove_directory()
-
-
-def _exit_on_signal(_signal: int, _frame: FrameType | None) -> None:
-    sys.exit()
 
 
 class _DevAgentConnectionTracker:
@@ -255,7 +245,7 @@ class _DevAgentConnectionTracker:
     def __init__(self, directory: Path, listener: socket.socket) -> None:
         self._directory = directory
         self._listener = listener
-        self._lock_file = lock_file(directory).stat()
+        self._lock_file = (directory / _LOCK_NAME).stat()
         self._lock: int | None = None
         self._greeting = b""
         self._agents: set[socket.socket] = set()
@@ -309,11 +299,9 @@ class _DevAgentConnectionTracker:
 
     def _drop_if_closed(self, agent: socket.socket) -> None:
         """Close and stop tracking an agent's socket if the agent has disconnected."""
-        try:
+        with contextlib.suppress(OSError):
             if agent.recv(4096):
                 return
-        except OSError:
-            pass
         self._selector.unregister(agent)
         self._agents.remove(agent)
         agent.close()

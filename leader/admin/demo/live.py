@@ -6,7 +6,6 @@ Run counts come from the lines that the jobs themselves write.
 import itertools
 import threading
 from collections import deque
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Self
 
@@ -54,26 +53,17 @@ def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults
 
 def result_rows(outcome: DemoResults, totals: DemoRunTotals) -> list[DemoResultRow]:
     """Build the rows of the demo's result table: measured times, failures and repeated runs."""
-    lines = [
-        _slowest_row(label, measurements)
-        for label, measurements in _group_by_label(outcome.measurements).items()
+    rows = [
+        _slowest_row(label, outcome) for label in dict.fromkeys(each.label for each in outcome.measurements)
     ]
-    lines += [DemoResultRow(title, "", "", passed=False) for title, _ in outcome.failures]
-    return [
-        *lines,
-        DemoResultRow("runs started twice", str(totals.ran_twice), "0", passed=not totals.ran_twice),
-    ]
+    rows += [DemoResultRow(title, "", "", passed=False) for title, _ in outcome.failures]
+    rows.append(DemoResultRow("runs started twice", str(totals.ran_twice), "0", passed=not totals.ran_twice))
+    return rows
 
 
-def _group_by_label(measurements: Iterable[DemoMeasurement]) -> dict[str, list[DemoMeasurement]]:
-    grouped: dict[str, list[DemoMeasurement]] = {}
-    for measurement in measurements:
-        grouped.setdefault(measurement.label, []).append(measurement)
-    return grouped
-
-
-def _slowest_row(label: str, measurements: list[DemoMeasurement]) -> DemoResultRow:
+def _slowest_row(label: str, outcome: DemoResults) -> DemoResultRow:
     """Build the row for the slowest of several repeated measurements."""
+    measurements = [each for each in outcome.measurements if each.label == label]
     worst = max(measurements, key=lambda measurement: measurement.took_ms)
     times = f"{label} (longest of {len(measurements)})" if len(measurements) > 1 else label
     return DemoResultRow(

@@ -87,10 +87,9 @@ class DemoNode:
 
     def has_exited(self) -> bool:
         """Return whether the agent has exited, and reap it if so."""
-        if self.process is None or self.process.poll() is None:
-            return self.process is None
-        self.process = None
-        return True
+        if self.process is not None and self.process.poll() is not None:
+            self.process = None
+        return self.process is None
 
     def leadership(self) -> LeadershipStatus | None:
         """Return the agent's response to `is-leader`, or None if it is unreachable."""
