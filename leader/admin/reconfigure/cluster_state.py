@@ -104,17 +104,13 @@ def change_blockers(
         )
     for node, entry in sorted(nodes.items()):
         if entry.generation != own.generation:
+            is_ahead = entry.generation > own.generation
+            remedy = " already: repeat the change on this node" if is_ahead else ": repeat the change there"
             found.append(
-                f"node {node} runs generation {entry.generation}{_remedy(entry.generation, own.generation)}, "
+                f"node {node} runs generation {entry.generation}{remedy}, "
                 f"or if it is gone for good, `leader forget {name_argument(node)}`"
             )
     return found or _old_claim_blockers(own, voters, nodes, wall_ms)
-
-
-def _remedy(theirs: int, ours: int) -> str:
-    if theirs > ours:
-        return " already: repeat the change on this node"
-    return ": repeat the change there"
 
 
 def _old_claim_blockers(
