@@ -118,11 +118,9 @@ class JobStopPolicy:
         timeout_ns = min(self._poll_interval_ns, max(left_ns, self._min_timeout_ns))
         if self._step == JobSupervisionAction.CONNECT:  # leave time for the query that follows
             return JobSupervisionAction.CONNECT, now + timeout_ns // 2
-        return (
-            JobSupervisionAction.QUERY
-            if self._step == JobSupervisionAction.QUERY
-            else JobSupervisionAction.CONNECT
-        ), now + timeout_ns
+        if self._step == CONNECT_AFTER_DENIAL:
+            return JobSupervisionAction.CONNECT, now + timeout_ns
+        return JobSupervisionAction.QUERY, now + timeout_ns
 
     def _next_action_while_stopping(self, now: int, kill_at_ns: int) -> tuple[str, int]:
         if now >= kill_at_ns:
@@ -155,11 +153,8 @@ class JobStopPolicy:
     def guard_connected(self) -> None:
         """Record that the job has reconnected to the agent, so leadership hand-overs wait for it again."""
         self._has_guard = True
-        self._step = (
-            JobSupervisionAction.QUERY
-            if self._step == JobSupervisionAction.CONNECT
-            else JobSupervisionAction.WAIT
-        )
+        is_query_due = self._step == JobSupervisionAction.CONNECT
+        self._step = JobSupervisionAction.QUERY if is_query_due else JobSupervisionAction.WAIT
 
     def guard_failed(self, now: int) -> None:
         """Record a failed attempt to reconnect to the agent, and schedule a retry.

@@ -50,7 +50,7 @@ class ReadOnlyAgentClient(AgentClientBase):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        return self._get_json("/v1/status", self._deadline_ns())
+        return self._get_json("/v1/status")
 
     def election(self, election: str = "default") -> dict[str, object]:
         """Return the details of one election.
@@ -59,7 +59,7 @@ class ReadOnlyAgentClient(AgentClientBase):
             UnknownElection: the election does not exist.
             AgentUnreachable: the agent did not respond in time.
         """
-        return self._get_json(election_path(election), self._deadline_ns())
+        return self._get_json(election_path(election))
 
     def history(self) -> dict[str, object]:
         """Return the history of leaders and of this node's incidents, such as freezes and clock jumps.
@@ -69,7 +69,7 @@ class ReadOnlyAgentClient(AgentClientBase):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        return self._get_json("/v1/history", self._deadline_ns())
+        return self._get_json("/v1/history")
 
     def jobs(self, job: str = "") -> list[dict[str, object]]:
         """Return the jobs that run through `leader once`, each with its recent runs.
@@ -79,7 +79,7 @@ class ReadOnlyAgentClient(AgentClientBase):
         Raises:
             AgentUnreachable: the agent did not respond in time.
         """
-        found = self._get_json("/v1/jobs", self._deadline_ns())["jobs"]
+        found = self._get_json("/v1/jobs")["jobs"]
         return [entry for entry in found if job in ("", entry["job"])]
 
     def work(self, election: str = "default") -> str:
@@ -89,12 +89,12 @@ class ReadOnlyAgentClient(AgentClientBase):
             UnknownElection: the election does not exist.
             AgentUnreachable: the agent did not respond in time.
         """
-        return str(self._get_json(election_path(election, "/work"), self._deadline_ns())["running"])
+        return str(self._get_json(election_path(election, "/work"))["running"])
 
-    def _get_json(self, path: str, deadline_ns: int) -> dict[str, Any]:
+    def _get_json(self, path: str) -> dict[str, Any]:
         """Fetch the JSON object at an API path."""
         try:
-            status, body = send_request(self.socket_path, path, deadline_ns)
+            status, body = send_request(self.socket_path, path, self._deadline_ns())
             content = parse_json_object(body)
         except (OSError, ValueError) as error:
             raise unreachable_error(self.socket_path, error) from error
@@ -110,4 +110,4 @@ def fetch_document(client: ReadOnlyAgentClient, path: str) -> dict[str, Any]:
         AgentUnreachable: the agent did not respond in time.
         RouteUnavailableError: it lacks the route, or the route's feature is down.
     """
-    return client._get_json(path, client._deadline_ns())  # noqa: SLF001 - defined in this module
+    return client._get_json(path)  # noqa: SLF001 - defined in this module
