@@ -38,7 +38,7 @@ from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id
 from leader.errors import ConfigurationError, LeaderError, Refused, describe_error, is_disk_unwritable
 from leader.http_server.accounts import AccountDirectory, group_id_within
-from leader.http_server.binding import TcpListener, bind_socket, remove_socket
+from leader.http_server.binding import TcpListener, bind_socket
 from leader.http_server.permissions import ApiPermissions
 from leader.http_server.server import ApiServer
 from leader.node.config_watcher import watch_configuration
@@ -103,7 +103,7 @@ class AgentProcessRunner:
             asyncio.run(self._serve(resources))
             if self._shutdown_plan is not None and self._shutdown_plan.is_reload:
                 self._reexec(resources)
-            remove_socket(self._paths.socket)
+            self._paths.socket.unlink(missing_ok=True)  # so that clients see that no agent is running
         except BaseExceptionGroup as group:
             raise _user_facing_error(group) from group
         finally:

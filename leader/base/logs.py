@@ -87,13 +87,8 @@ class LogRateLimiter(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         """Return whether the record is within the rate limit."""
         now, fields = clock.now_ns(), fields_of(record)
-        labels = (
-            getattr(record, "event", ""),
-            fields.get("instance"),
-            fields.get("uid"),
-            fields.get("election"),
-        )
-        key = (record.pathname, record.lineno, *labels)
+        labels = map(fields.get, ("instance", "uid", "election"))
+        key = record.pathname, record.lineno, getattr(record, "event", ""), *labels
         bucket = self._buckets.pop(key, None) or _TokenBucket(now)
         self._buckets[key] = bucket  # keeps the least recently used bucket first
         if len(self._buckets) > MAX_BUCKETS:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
-from leader.http_server.binding import bind_socket, remove_placeholder_directory, remove_socket
+from leader.http_server.binding import bind_socket, remove_placeholder_directory
 
 
 @pytest.fixture(params=[0o000, 0o022, 0o077, 0o777])
@@ -108,14 +108,6 @@ def test_uncreatable_socket_directory_is_reported_with_remedy(tmp_path: Path) ->
     (tmp_path / "file").write_text("")
     with pytest.raises(Refused, match=r"cannot listen at .*; give this user write access to the directory"):
         bind_socket(tmp_path / "file" / "leader.sock")
-
-
-def test_remove_socket_deletes_file_and_is_idempotent(path: Path) -> None:
-    """A clean shutdown leaves no socket."""
-    bind_socket(path).close()
-    remove_socket(path)
-    remove_socket(path)
-    assert not path.exists()
 
 
 def test_only_an_empty_directory_at_socket_path_is_removed(path: Path) -> None:
