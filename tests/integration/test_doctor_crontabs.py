@@ -114,7 +114,7 @@ def test_doctor_reports_exactly_the_files_that_debian_cron_ignores() -> None:
     files = crontabs()
     refused = refused_by_debian({name: text.encode() for name, text in files.items()}, {})
     host = doctor_host()
-    assert host.cron is DEBIAN
+    assert host.cron == DEBIAN
     wrong = {
         name: (text[:80], name in refused)
         for name, text in files.items()
