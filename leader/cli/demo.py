@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import FrameType
-from typing import Annotated
 
 import typer
 from rich.console import Console
@@ -29,15 +28,13 @@ FRAME_S = 0.125
 SIGNAL_EXIT_BASE = 128
 PREFIX = "leader-demo-"
 
-StoryOption = Annotated[
-    bool, typer.Option("--story", help="Run and check each crash and fail-over once, then exit.")
-]
-SecondsOption = Annotated[
-    str, typer.Option("--seconds", help="End the live display after N seconds.", metavar="N")
-]
 
-
-def demo(story: StoryOption = False, seconds: SecondsOption = "0") -> None:
+def demo(
+    story: bool = typer.Option(
+        False, "--story", help="Run and check each crash and fail-over once, then exit."
+    ),
+    seconds: str = typer.Option("0", "--seconds", help="End the live display after N seconds.", metavar="N"),
+) -> None:
     """Start five Redis servers and three agents here, run jobs, and let servers and agents fail.
 
     It counts the runs that are started, lost or repeated. On a terminal it runs live until Ctrl-C; in a

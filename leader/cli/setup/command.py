@@ -7,7 +7,6 @@ import os
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Annotated
 
 import typer
 
@@ -34,45 +33,28 @@ from leader.election.configuration import compatibility_key
 from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
 
-AddressArguments = Annotated[
-    list[str] | None,
-    typer.Argument(help="The machines that run a Redis server each, or URLs of servers.", metavar="ADDRESS"),
-]
-ClusterOption = Annotated[
-    str | None,
-    typer.Option(
-        "--cluster", help=f"The new cluster's name. Default: {files.DEFAULT_CLUSTER}.", metavar="NAME"
-    ),
-]
-TokenOption = Annotated[bool, typer.Option("--token", help="Print the secret join token for other machines.")]
-JoinOption = Annotated[
-    bool, typer.Option("--join", help="Join a cluster; the token is piped in or prompted for.")
-]
-ObserverOption = Annotated[
-    bool,
-    typer.Option("--observer", help="With --join: never lead. For a machine that only runs a Redis server."),
-]
-RotateOption = Annotated[
-    bool,
-    typer.Option("--rotate-secrets", help="Replace the password and TLS key; with --join, by the token's."),
-]
-InstallOption = Annotated[
-    bool,
-    typer.Option(
-        "--install-service", help="After pip: install or refresh the user, commands, units and launcher."
-    ),
-]
-
 
 def setup(  # noqa: PLR0913 - one parameter for each option
-    addresses: AddressArguments = None,
+    addresses: list[str] | None = typer.Argument(
+        None, help="The machines that run a Redis server each, or URLs of servers.", metavar="ADDRESS"
+    ),
     *,
-    cluster: ClusterOption = None,
-    token: TokenOption = False,
-    join: JoinOption = False,
-    observer: ObserverOption = False,
-    rotate: RotateOption = False,
-    install: InstallOption = False,
+    cluster: str | None = typer.Option(
+        None, "--cluster", help=f"The new cluster's name. Default: {files.DEFAULT_CLUSTER}.", metavar="NAME"
+    ),
+    token: bool = typer.Option(False, "--token", help="Print the secret join token for other machines."),
+    join: bool = typer.Option(False, "--join", help="Join a cluster; the token is piped in or prompted for."),
+    observer: bool = typer.Option(
+        False, "--observer", help="With --join: never lead. For a machine that only runs a Redis server."
+    ),
+    rotate: bool = typer.Option(
+        False, "--rotate-secrets", help="Replace the password and TLS key; with --join, by the token's."
+    ),
+    install: bool = typer.Option(
+        False,
+        "--install-service",
+        help="After pip: install or refresh the user, commands, units and launcher.",
+    ),
 ) -> None:
     """Add this machine to a cluster, and start a Redis server on it if the cluster needs one here.
 
