@@ -13,7 +13,7 @@ import typer
 from rich.console import Console
 from rich.live import Live
 
-from leader.admin.demo.chapters import STORY, DemoChapter
+from leader.admin.demo.chapters import STORY
 from leader.admin.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.admin.demo.stage import DemoCluster, elapsed_ms
 from leader.base import clock
@@ -116,15 +116,10 @@ def run_story() -> bool:
         show(cell("Every second, the same job is due on each node. It must run on only one."))
         outcome = DemoResults()
         for number, chapter in enumerate(STORY, 1):
-            show_title(number, chapter)
+            show(StyledText(""), cell(f"{number}. {chapter.title}", "bold"))
             if not run_chapter(cluster, chapter, outcome):
                 break
         return show_results(cluster, outcome)
-
-
-def show_title(number: int, chapter: DemoChapter) -> None:
-    """Print the numbered heading of a demo scenario."""
-    show(StyledText(""), cell(f"{number}. {chapter.title}", "bold"))
 
 
 def show_results(cluster: DemoCluster, outcome: DemoResults) -> bool:

@@ -1,7 +1,5 @@
 """The safeguards as `leader status`, `top` and the page show them."""
 
-from collections.abc import Iterable
-
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.table import StyledText, TableColumn, TableData
 from leader.problems.safeguards import SafeguardReport, SafeguardState
@@ -11,7 +9,7 @@ STATE_STYLES: dict[str, str] = {SafeguardState.ON: "green", SafeguardState.OFF: 
 
 def safeguard_lines(report: SafeguardReport) -> list[StyledText]:
     """Return one line that names the safeguards that are not off, and a sentence for each that is."""
-    summary = summarize_states(report, (SafeguardState.ON, SafeguardState.UNKNOWN, SafeguardState.UNUSED))
+    summary = summarize_states(report)
     return [*([cell(summary)] if summary else []), *_off_lines(report)]
 
 
@@ -31,11 +29,11 @@ def _off_lines(report: SafeguardReport) -> list[StyledText]:
     ]
 
 
-def summarize_states(report: SafeguardReport, states: Iterable[SafeguardState]) -> str:
-    """List the safeguards in these states, as in "safeguards on: a, b; unused: c"; "" if there are none."""
+def summarize_states(report: SafeguardReport) -> str:
+    """List the safeguards that are not off, as in "safeguards on: a, b; unused: c"; "" if there are none."""
     groups = [
         f"{state}: {', '.join(safeguard.title for safeguard in members)}"
-        for state in states
+        for state in (SafeguardState.ON, SafeguardState.UNKNOWN, SafeguardState.UNUSED)
         if (members := report.with_state(state))
     ]
     return f"safeguards {'; '.join(groups)}" if groups else ""
