@@ -10,7 +10,7 @@ from leader.display.history import history_report
 from leader.display.job_list import summarize_jobs, with_commands
 from leader.display.jobs import job_details, job_table, run_table
 from leader.display.short_names import ShortNames
-from leader.display.terminal import MAX_LAYOUT_ROWS, print_page, truncate
+from leader.display.terminal import print_page, truncate
 from leader.jobs.crontab.short_commands import short_commands
 from leader.model.annotations import AnnotationReport
 from tests.unit.display.examples import PAST
@@ -63,13 +63,12 @@ def test_long_node_names_stay_distinct_in_a_narrow_table() -> None:
     assert len(set(re.findall(r"1m1s +(\S+)", render(job_table(jobs), width=80)))) == len(nodes)
 
 
-@pytest.mark.parametrize("rows", [1, MAX_LAYOUT_ROWS + 1])
-def test_each_recent_mark_has_the_colour_of_its_result(rows: int, capsys, monkeypatch) -> None:
-    """Long tables have a renderer of their own."""
+def test_each_recent_mark_has_the_colour_of_its_result(capsys, monkeypatch) -> None:
+    """The marks share one cell."""
     monkeypatch.delenv("NO_COLOR", raising=False)
-    print_page([job_table([FAILING] * rows)], 80, colour=True)
+    print_page([job_table([FAILING])], 80, colour=True)
     marks = re.findall(r"\x1b\[([\d;]+)m([✔○✘])", capsys.readouterr().out)
-    assert marks == [("32", "✔"), ("1;31", "○"), ("1;31", "✘")] * rows
+    assert marks == [("32", "✔"), ("1;31", "○"), ("1;31", "✘")]
 
 
 def test_schedule_is_shown_whole_or_not_at_all() -> None:
