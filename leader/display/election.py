@@ -12,8 +12,9 @@ from leader.base.snapshot import (
 )
 from leader.display.formatting import cell, format_age, piped_only_cell, short_duration
 from leader.display.local_time import time_cell
+from leader.display.nodes import NodeState
 from leader.display.short_names import ShortNames
-from leader.display.status import NodeEligibilityState, node_state, section, summary_lines
+from leader.display.status import node_state, section, summary_lines
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
 from leader.election.rules.successors import rank_key
 from leader.model.cron_readiness import mentions_cron_fault
@@ -107,9 +108,7 @@ def transition_table(
         TableColumn("TERM", rank=3),
         TableColumn("BECAUSE", is_note=True),
     )
-    for leadership in [leadership for leadership in leaderships if leadership.election == election][
-        :MAX_TRANSITIONS
-    ]:
+    for leadership in [each for each in leaderships if each.election == election][:MAX_TRANSITIONS]:
         is_ongoing = not leadership.ended
         table.add_row(
             names.node_cell(leadership.node, "bold green" if is_ongoing else ""),
@@ -156,11 +155,8 @@ def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[
         return []
     if election.takeover_in_ms is None:
         return ["when it could take over is unknown: too few servers respond"]
-    if election.leader:
-        return [
-            f"it could take over in {short_duration(election.takeover_in_ms)}, unless the lease is renewed"
-        ]
-    return [f"it could take over in {short_duration(election.takeover_in_ms)} at the earliest"]
+    condition = ", unless the lease is renewed" if election.leader else " at the earliest"
+    return [f"it could take over in {short_duration(election.takeover_in_ms)}{condition}"]
 
 
 # Single values.
@@ -181,15 +177,14 @@ def ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: 
     if node.priority[election.election] == 0:
         return "it only observes: its priority is 0"
     match node_state(node, view.lease_ms):
-        case NodeEligibilityState.REJECTED:
+        case NodeState.REJECTED:
             return node.reason
-        case NodeEligibilityState.PAUSED | NodeEligibilityState.UNFIT as state:
+        case NodeState.PAUSED | NodeState.UNFIT as state:
             # A pause's reason begins with "by USER".
-            separator = " " if state is NodeEligibilityState.PAUSED else ": "
+            separator = " " if state is NodeState.PAUSED else ": "
             return separator.join(filter(None, (state, node.reason)))
-        case NodeEligibilityState.CUT_OFF:
+        case NodeState.CUT_OFF:
             return "it cannot reach a majority of the Redis servers"
-        case NodeEligibilityState.SILENT:
+        case NodeState.SILENT:
             return f"not seen for {short_duration(node.seen_ms_ago)}, longer than a lease"
-        case NodeEligibilityState.READY:
-            return ""
+    return ""

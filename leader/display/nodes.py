@@ -41,11 +41,6 @@ class NodeState(StrEnum):
     STOPPED = "stopped"
     """Its agent was shut down in the last day."""
 
-    @property
-    def is_fault(self) -> bool:
-        """Whether the state asks for attention."""
-        return self not in (NodeState.READY, NodeState.UNKNOWN, NodeState.STOPPED)
-
 
 class NodePresenter(NamedTuple):
     """One node on a screen. `describe_nodes` creates them."""
@@ -65,7 +60,7 @@ class NodePresenter(NamedTuple):
     @property
     def has_fault(self) -> bool:
         """Whether it should run jobs, but cannot or should not."""
-        return self.state.is_fault
+        return self.state not in (NodeState.READY, NodeState.UNKNOWN, NodeState.STOPPED)
 
     @property
     def is_observer(self) -> bool:
@@ -87,10 +82,6 @@ class NodePresenter(NamedTuple):
         style = "bold" if self.is_this_node else NOTE_STYLE if self.state is NodeState.STOPPED else ""
         return StyledText(self.short_name, style, printable(self.name))
 
-    def state_cell(self) -> StyledText:
-        """Return the state alone, for a table that has its own columns for the role and the age."""
-        return StyledText(self.state.value, self.style)
-
     def label(self) -> StyledText:
         """Return the role and the state, such as `leads`, `ready`, `leads, no cron`, `silent for 2m`."""
         leads = f"leads {len(self.led_elections)}" if self.has_several_elections else "leads"
@@ -103,9 +94,9 @@ class NodePresenter(NamedTuple):
                 return StyledText(f"silent for {whole_duration(self.seen_ms_ago)}", "bold yellow")
             case NodeState.STOPPED:
                 return StyledText(f"stopped {whole_duration(self.seen_ms_ago)} ago", NOTE_STYLE)
-            case state if state.is_fault:
+            case state if self.has_fault:
                 return StyledText(f"{leads}, {state}" if self.led_elections else state.value, "bold yellow")
-        return self.state_cell()
+        return StyledText(self.state.value, self.style)
 
     def describe(self) -> str:
         """Return a sentence with the node and its `reason`, such as "web1 is paused by root: new kernel"."""

@@ -4,7 +4,6 @@ They depend on neither the agent nor the terminal, so values look the same where
 """
 
 from collections.abc import Iterable, Mapping
-from enum import StrEnum
 
 from leader.base.durations import format_duration
 from leader.base.plurals import format_server_share
@@ -32,7 +31,7 @@ from leader.display.formatting import (
     short_version,
 )
 from leader.display.local_time import time_cell
-from leader.display.nodes import is_observer
+from leader.display.nodes import NodeState, is_observer
 from leader.display.servers import describe_server_states
 from leader.display.short_names import ShortNames
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
@@ -69,21 +68,15 @@ def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
 
 def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
     """Return the warnings about clock skew and a possibly mistyped cluster name."""
-    lines = []
+    notes = []
     if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
-        lines.append(
-            cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "yellow")
+        notes.append(f"{skew}: their crontabs start jobs at different times, so synchronise them")
+    if others := ", ".join(view.other_clusters):
+        notes.append(
+            f"this node is alone in cluster {view.cluster}, and its Redis servers also serve {others}: "
+            "if they belong together, set the same cluster name on every node"
         )
-    if view.other_clusters:
-        others = ", ".join(view.other_clusters)
-        lines.append(
-            cell(
-                f"this node is alone in cluster {view.cluster}, and its Redis servers also serve {others}: "
-                "if they belong together, set the same cluster name on every node",
-                "yellow",
-            )
-        )
-    return list(map(ShortNames.of(view).in_cell, lines))
+    return [ShortNames.of(view).in_cell(cell(note, "yellow")) for note in notes]
 
 
 def section(table: TableData) -> Iterable[OutputPart]:
@@ -198,20 +191,6 @@ def _round_trip(milliseconds: float | None) -> str:
 # Nodes.
 
 
-class NodeEligibilityState(StrEnum):
-    """Whether a node may lead: the piped table's STATE, which scripts rely on. Screens show a `NodeState`.
-
-    If several reasons apply, the one listed first is shown.
-    """
-
-    REJECTED = "rejected"
-    PAUSED = "paused"
-    UNFIT = "unfit"
-    CUT_OFF = "cut off"
-    SILENT = "silent"
-    READY = "ready"
-
-
 def node_table(view: ClusterStatusView) -> TableData:
     """Build the piped table of the registered nodes and their roles.
 
@@ -235,23 +214,26 @@ def node_table(view: ClusterStatusView) -> TableData:
             cell(node.reason),
         )
     if hidden:
-        remark, state = cell("`leader status --json` lists them"), cell(NodeEligibilityState.SILENT)
+        remark, state = cell("`leader status --json` lists them"), cell(NodeState.SILENT)
         table.add_row(cell(f"{len(hidden)} more"), cell(""), state, *[cell("")] * 6, remark)
     return table
 
 
-def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
-    """Return the most significant reason why a node cannot lead, or READY."""
+def node_state(node: NodeView, lease_ms: int) -> NodeState:
+    """Return the most significant reason why a node cannot lead, or READY.
+
+    Scripts rely on these values in the piped table's STATE. The screens show more, from `describe_nodes`.
+    """
     if node.reason.startswith(REJECTED_REASON) and node.seen_ms_ago < lease_ms:
-        return NodeEligibilityState.REJECTED
+        return NodeState.REJECTED
     # A replica that is killed during its stop leaves a pause behind, which nobody can end.
     if node.paused and (node.seen_ms_ago < lease_ms or not node.sees_majority):
-        return NodeEligibilityState.PAUSED
+        return NodeState.PAUSED
     if not node.fit:
-        return NodeEligibilityState.UNFIT
+        return NodeState.UNFIT
     if not node.sees_majority:
-        return NodeEligibilityState.CUT_OFF
-    return NodeEligibilityState.SILENT if node.seen_ms_ago >= lease_ms else NodeEligibilityState.READY
+        return NodeState.CUT_OFF
+    return NodeState.SILENT if node.seen_ms_ago >= lease_ms else NodeState.READY
 
 
 def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
