@@ -1,6 +1,7 @@
 """The result table and live display of `leader demo`, built from plain values without I/O."""
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from rich.console import Group
 from rich.table import Table as RichTable
@@ -51,20 +52,14 @@ class DemoTick:
     has_active_call: bool = False
 
 
-@immutable
-class DemoRunTotals:
-    """The number of scheduled runs, in total and by outcome."""
+class DemoRunTotals(NamedTuple):
+    """The number of scheduled runs, in total and by outcome, in the order of `COUNT_TITLES`."""
 
     due: int
     ran_once: int
     waiting: int
     lost: int
     ran_twice: int
-
-    @property
-    def counts(self) -> list[str]:
-        """The numbers as text, in the order of `COUNT_TITLES`."""
-        return [str(n) for n in (self.due, self.ran_once, self.waiting, self.lost, self.ran_twice)]
 
 
 @immutable
@@ -110,9 +105,7 @@ def result_table(lines: Iterable[DemoResultRow]) -> TableData:
 
 def totals_table(totals: DemoRunTotals) -> TableData:
     """Build the final table of the scheduled runs."""
-    table = TableData(*map(TableColumn, COUNT_TITLES))
-    table.add_row(*map(formatting.cell, totals.counts))
-    return table
+    return TableData(*map(TableColumn, COUNT_TITLES), rows=[tuple(formatting.cell(str(n)) for n in totals)])
 
 
 def render_frame(view: DemoDisplayFrame) -> Group:
@@ -172,7 +165,7 @@ def _live_totals_table(view: DemoDisplayFrame) -> RichTable:
     table = borderless_table(*COUNT_TITLES, "LATEST RUNS")
     names = [node.name for node in view.nodes]
     marks = Text.assemble(*(_tick_mark(tick, names) for tick in view.recent))
-    table.add_row(*map(cell, view.totals.counts), marks)
+    table.add_row(*(cell(str(count)) for count in view.totals), marks)
     return table
 
 

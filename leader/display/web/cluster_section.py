@@ -41,10 +41,7 @@ def cluster_section(data: WebPageData) -> Iterator[Html]:
 
 def _for_page(table: TableData, names: ShortNames) -> TableData:
     """Return a table of the commands with short names in all its sentences."""
-    copy = TableData(*table.columns)
-    for row in table.rows:
-        copy.add_row(*map(names.in_cell, row))
-    return copy
+    return TableData(*table.columns, rows=(tuple(map(names.in_cell, row)) for row in table.rows))
 
 
 def _node_section(view: ClusterStatusView) -> Iterator[Html]:
