@@ -145,12 +145,9 @@ def _end(entry: LeadershipPeriodView, at_ms: int, names: ShortNames) -> _LeaderC
 
 
 def _describe_cause(entry: LeadershipPeriodView, names: ShortNames) -> str:
-    sentence = PLANNED_CAUSES.get(entry.cause) or FAULT_CAUSES.get(entry.cause)
-    return (
-        sentence.format(node=names.node(entry.node, MAX_NAME_WIDTH))
-        if sentence
-        else names.in_text(entry.reason)
-    )
+    if sentence := PLANNED_CAUSES.get(entry.cause) or FAULT_CAUSES.get(entry.cause):
+        return sentence.format(node=names.node(entry.node, MAX_NAME_WIDTH))
+    return names.in_text(entry.reason)
 
 
 # Nodes and Redis servers.
