@@ -178,7 +178,7 @@ async def test_doctor_reports_each_missing_acl_rule(program: str) -> None:
         for right in RIGHTS:
             set_acl(quorum, *(rule for rule in RULES if rule != right))
             missing = await missing_permissions(quorum.urls[0], PASSWORD, CLUSTER)
-            assert missing.rules == ("" if right == "+hscan" else right)
+            assert missing == ("" if right == "+hscan" else right)
 
 
 @each_server

@@ -30,8 +30,8 @@ async def test_suggested_acl_rules_are_exactly_the_missing_ones(program: str) ->
         assert not await missing_permissions(quorum.urls[0], PASSWORD, "prod")
         quorum.execute(0, "ACL", "SETUSER", "agent", *REVOKED)
         found = await missing_permissions(quorum.urls[0], PASSWORD, "prod")
-        assert found.rules == "~leader:prod:* &leader:prod:* +time +hset +publish"
-        quorum.execute(0, "ACL", "SETUSER", "agent", *found.rules.split())
+        assert found == "~leader:prod:* &leader:prod:* +time +hset +publish"
+        quorum.execute(0, "ACL", "SETUSER", "agent", *found.split())
         assert not await missing_permissions(quorum.urls[0], PASSWORD, "prod")
         assert quorum.execute(0, "DBSIZE") == b":0\r\n"
 
@@ -58,4 +58,4 @@ async def test_acl_without_history_or_inventory_keys_is_reported(program, allowe
     with servers(program) as quorum:
         rules = *MINIMAL_ACL.format(cluster="prod").split(), "resetkeys", f"~leader:prod:{allowed}"
         quorum.execute(0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rules)
-        assert (await missing_permissions(quorum.urls[0], PASSWORD, "prod")).rules == "~leader:prod:*"
+        assert await missing_permissions(quorum.urls[0], PASSWORD, "prod") == "~leader:prod:*"
