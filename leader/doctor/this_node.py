@@ -221,15 +221,7 @@ class HostDiagnosticData:
 
 def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
     """Check this machine for conditions that affect the agent."""
-    return [
-        *_clocks(facts),
-        *_sleep(facts),
-        *_socket(facts),
-        *_files(facts),
-        *_watchdog(facts),
-        *_units(facts),
-        *_environment(facts),
-    ]
+    return [*_clocks(facts), *_resources(facts), *_installation(facts)]
 
 
 def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
@@ -252,9 +244,6 @@ def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             + "install and start chrony or systemd-timesyncd; if chrony runs already, add "
             "rtcsync to chrony.conf, so that it tells the kernel",
         )
-
-
-def _sleep(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.slept_ms > BRIEF_SLEEP_MS:
         yield DoctorFinding(
             FindingSeverity.INFO,
@@ -265,7 +254,7 @@ def _sleep(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
 
 
-def _socket(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+def _resources(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.socket_exists and not facts.may_use_socket:
         yield DoctorFinding(
             FindingSeverity.CRITICAL,
@@ -274,9 +263,6 @@ def _socket(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "jobs of this user cannot ask whether the node leads, and so do not run",
             "add it to the group under [api] group, or run as root: leader config set api.socket_mode 0666",
         )
-
-
-def _files(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.file_limit is not None and facts.file_limit < MIN_OPEN_FILES:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -285,9 +271,6 @@ def _files(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "at the limit it can neither reconnect to Redis nor respond to jobs",
             f"set LimitNOFILE={MIN_OPEN_FILES} or more in its unit, and restart it",
         )
-
-
-def _watchdog(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.missing_watchdog:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -299,7 +282,7 @@ def _watchdog(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
 
 
-def _units(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+def _installation(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     for unit in facts.disabled_units:
         yield DoctorFinding(
             FindingSeverity.WARNING,
@@ -316,9 +299,6 @@ def _units(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "they miss the package's upgrades, and crontabs cannot be scanned once that environment is gone",
             facts.change_over_command,
         )
-
-
-def _environment(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
     if facts.environment_fault:
         problem, remedy = facts.environment_fault
         impact = "the agent may fail at its next start, or another user may become root"
