@@ -129,12 +129,10 @@ def _tables(
         (StyledText(names.server(each.server.name, max(MIN_NAME_WIDTH, server_width))), state, _latency(each))
         for each, state in zip(servers, server_states, strict=True)
     ]
-    node_table = TableData(TableColumn("NODE"), TableColumn("STATE"))
-    server_table = TableData(
-        TableColumn("REDIS SERVER"), TableColumn("STATE"), TableColumn("LATENCY", rank=1)
-    )
+    node_table = TableData(TableColumn("NODE"), TableColumn("STATE"), rows=node_rows)
+    server_columns = TableColumn("REDIS SERVER"), TableColumn("STATE"), TableColumn("LATENCY", rank=1)
+    server_table = TableData(*server_columns, rows=server_rows)
     if not is_side_by_side:
-        node_table.rows, server_table.rows = node_rows, server_rows
         return [table for table in (node_table, server_table) if table.rows]
     # The empty column widens the gap, since a row's node and server need not be on one machine.
     table = TableData(*node_table.columns, TableColumn(""), *server_table.columns)

@@ -68,9 +68,7 @@ def logged_run_table(
     return table
 
 
-def run_row(
-    run: ListedRun, now_ms: int, waiting_for: Mapping[str, str], node_names: ShortNames | None = None
-) -> TableRow:
+def run_row(run: ListedRun, now_ms: int, waiting_for: Mapping[str, str], node_names: ShortNames) -> TableRow:
     """Return the cells of `LOGGED_RUN_COLUMNS`. A plus sign marks the elapsed time of an active run."""
     late_ms, elapsed = run.started_ms - run.tick_ms, short_duration(max(0, now_ms - run.started_ms))
     is_running = run.state == RunState.RUNNING
@@ -80,7 +78,7 @@ def run_row(
         StyledText(EMPTY_VALUE, piped_text=run_id.text) if run.state in SKIPPED_STATES else run_id,
         StyledText(local_time(run.started_ms), piped_text=utc_iso(run.started_ms), narrow_text=brief_time),
         state_cell(run, waiting_for),
-        node_cell(node_names or ShortNames(), "" if run.state == RunState.MISSED else run.node),
+        node_cell(node_names, "" if run.state == RunState.MISSED else run.node),
         StyledText(f"{elapsed}+", piped_text=elapsed)
         if is_running
         else cell(short_duration(run.duration_ms)),

@@ -82,10 +82,8 @@ def _node_cells(node: NodePresenter, *, has_details: bool) -> ScreenLine:
 def _server_panel(
     view: ClusterStatusView, width: int, layout: Layout, *, has_details: bool
 ) -> list[ScreenLine]:
-    servers, names = (
-        sorted(describe_server_states(view), key=lambda each: not each.fault),
-        ShortNames.of(view),
-    )
+    servers = sorted(describe_server_states(view), key=lambda each: not each.fault)
+    names = ShortNames.of(view)
     shown, hidden = servers[: layout.cluster_lines], servers[layout.cluster_lines :]
     colour = "red" if view.tolerates < 0 else "yellow" if any(each.fault for each in servers) else ""
 

@@ -45,11 +45,6 @@ def pause_prompt(view: ClusterStatusView, lost: Iterable[Safeguard]) -> str:
     return f"{own_name(view)} {hand_over}leads nothing until it is resumed, also after a restart.{warnings}"
 
 
-def resume_prompt(view: ClusterStatusView) -> str:
-    """Return the confirmation prompt for resuming this node."""
-    return f"{own_name(view)} may lead again, and contends by its priority."
-
-
 def job_prompt(job: JobStatusPresenter, action: str) -> str:
     """Return the confirmation prompt for running, disabling, enabling or clearing a job."""
     # A chosen name identifies the job, so its command, which may hold a secret, is left out.

@@ -7,6 +7,7 @@ import pytest
 from leader.cli.doctor import format_report
 from leader.display.job_list import summarize_jobs
 from leader.display.jobs import CUT_OFF_NOTE, cluster_warnings, job_notes, job_state_lines, piped_job_table
+from leader.display.short_names import ShortNames
 from leader.display.status import quorum_line
 from leader.display.verdict import verdict_messages
 from leader.doctor import DoctorFinding, FindingSeverity
@@ -34,7 +35,7 @@ def test_lost_majority_is_one_problem_with_its_remedy():
     assert outage.remedy == "restore access to Redis servers c, d, e"
     assert outage.details == tuple(server.problem for server in NO_MAJORITY.instances if not server.votes)
     assert "the disk is full" in unfit.text
-    assert outage.remedy in render(*cluster_warnings(JOBS, verdict.problems), width=200)
+    assert outage.remedy in render(*cluster_warnings(JOBS, verdict.problems, ShortNames()), width=200)
     texts = screens(verdict)
     for name in ("status", "doctor"):
         assert f"has 2 problems - {outage.text} {outage.details[0]}" in texts[name]
