@@ -86,8 +86,8 @@ class ConfirmationDialog(ModalScreen[bool]):
     """A dialog that describes an action and returns True only if the user presses y."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
-        ("y", "answer(True)"),
-        ("n,escape,q,enter", "answer(False)"),
+        ("y", "dismiss(True)"),
+        ("n,escape,q,enter", "dismiss(False)"),
     ]
 
     def __init__(self, prompt: str) -> None:
@@ -98,15 +98,11 @@ class ConfirmationDialog(ModalScreen[bool]):
         """Create the prompt with its two choices."""
         yield Static(f"{self._prompt}\n\ny: confirm    n: cancel", classes="dialog", markup=False)
 
-    def action_answer(self, answer: bool) -> None:  # noqa: FBT001 - key bindings pass it by position
-        """Close the dialog with the user's choice."""
-        self.dismiss(answer)
-
 
 class LiveDialog(ModalScreen[None]):
     """A full-screen dialog that is redrawn periodically. `status_line` returns an action's result."""
 
-    BINDINGS: ClassVar[list[BindingType]] = [("escape,q", "leave")]
+    BINDINGS: ClassVar[list[BindingType]] = [("escape,q", "dismiss")]
 
     def __init__(self, status_line: Callable[[], str] = str) -> None:
         super().__init__()
@@ -126,15 +122,11 @@ class LiveDialog(ModalScreen[None]):
         status, hints = self._status_line(), key_hints.render(self.hints(), self.app.size.width)
         update_if_changed(self._footer, Text.assemble((status and f"{status}\n", "bold"), hints))
 
-    def action_leave(self) -> None:
-        """Close the dialog."""
-        self.dismiss(None)
-
 
 class TextDialog(LiveDialog):
     """A scrollable text dialog whose content is regenerated at each `draw`."""
 
-    BINDINGS: ClassVar[list[BindingType]] = [("enter,question_mark", "leave")]
+    BINDINGS: ClassVar[list[BindingType]] = [("enter,question_mark", "dismiss")]
 
     def __init__(self, content: Callable[[], RenderableType]) -> None:
         super().__init__()
