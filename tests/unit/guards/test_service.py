@@ -98,7 +98,7 @@ def test_short_outage_of_the_agent_is_silent_after_a_long_wait(agent: FakeAgent,
 
 @pytest.mark.parametrize("status", [400, 404, 503])
 def test_service_runs_if_the_agent_cannot_register_it(agent: FakeAgent, path: Path, status: int) -> None:
-    """The agent may be older, or its runtime directory may be full."""
+    """Its service failover may be down, or its runtime directory may be full."""
     agent.registration_response = b'HTTP/1.1 %d Error\r\n\r\n{"error": "no"}\n' % status
     started = path.with_name("started")
     with leader_run(path, "--service", "worker", "--", "touch", str(started)):

@@ -8,14 +8,14 @@ import pytest
 
 from leader.errors import Refused
 from leader.guards import service_lock
-from leader.guards.service_lock import UPGRADE_TIMEOUT_NS, ServiceLock
+from leader.guards.service_lock import PUBLIC_LOCK_TIMEOUT_NS, ServiceLock
 
 MakeLock = Callable[..., ServiceLock]
 
 
 @pytest.fixture
 def make_lock(path: Path) -> Iterator[MakeLock]:
-    """Return a factory of locks. Under an older agent, `private` is empty."""
+    """Return a factory of locks. `private` is empty for a copy that the agent has not registered."""
     (path.parent / "private").mkdir()
     locks = []
 
@@ -64,32 +64,32 @@ def test_public_lock_alone_delays_a_start_only_until_the_timeout(make_lock: Make
     stranger, service = make_lock(private=""), make_lock()
     assert stranger.try_acquire()
     assert not service.try_acquire()
-    advance(UPGRADE_TIMEOUT_NS - 1)
+    advance(PUBLIC_LOCK_TIMEOUT_NS - 1)
     assert not service.try_acquire()
     advance(1)
     assert service.try_acquire()
     assert not make_lock().try_acquire()
 
 
-def test_copy_from_before_an_upgrade_keeps_excluding_others(make_lock: MakeLock, advance) -> None:
-    """It extends its lock to the new agent's directory."""
+def test_copy_that_started_unregistered_keeps_excluding_others(make_lock: MakeLock, advance) -> None:
+    """It extends its lock to the private directory once the agent has registered it."""
     old, new = make_lock(private=""), make_lock()
     assert old.try_acquire()
     assert not new.try_acquire()
     old.set_private_directory("private")
-    advance(UPGRADE_TIMEOUT_NS)
+    advance(PUBLIC_LOCK_TIMEOUT_NS)
     assert not new.try_acquire()
 
 
 def test_timeout_starts_when_the_private_lock_is_free(make_lock: MakeLock, advance) -> None:
-    """The command from before an upgrade has only the public lock, and may outlive its `leader run`."""
+    """A command that started unregistered has only the public lock, and may outlive its `leader run`."""
     command, leader_run, new = make_lock(private=""), make_lock(), make_lock()
     assert command.try_acquire()
     assert not leader_run.try_acquire()
-    advance(UPGRADE_TIMEOUT_NS)
+    advance(PUBLIC_LOCK_TIMEOUT_NS)
     assert leader_run.try_acquire()
     assert not new.try_acquire()
-    advance(UPGRADE_TIMEOUT_NS)
+    advance(PUBLIC_LOCK_TIMEOUT_NS)
     leader_run.release()
     assert not new.try_acquire()
 
