@@ -5,7 +5,7 @@ import pytest
 from leader.api.lease_policy import NEVER_NS
 from leader.base.durations import SECOND_NS
 from leader.guards.restart_policy import ServiceRestartPolicy
-from leader.model.services import FailingMark, ServiceState
+from leader.model.services import FailingMark, ServiceReport, ServiceState
 
 HOUR_S = 3600
 
@@ -152,3 +152,56 @@ def test_mark_is_forgiven_only_once_an_hour(after_s, mark) -> None:
     assert service.report.is_down
     service.policy.on_stable_elsewhere(service.now)
     assert service.report.mark == mark
+
+
+def test_new_service_waits_unmarked_and_is_never_stable_without_running() -> None:
+    """That holds just after a boot, when the clock is near 0, and hours later."""
+    policy = ServiceRestartPolicy("default", "worker")
+    for now in (0, 10**15):
+        assert policy.report(now) == ServiceReport("default", "worker", ServiceState.WAITING)
+
+
+def test_two_early_exits_set_no_mark() -> None:
+    """The node would otherwise be avoided for an hour."""
+    service = Service()
+    service.crash()
+    service.crash()
+    assert service.report.mark == FailingMark.NONE
+
+
+def test_second_series_of_early_exits_in_one_term_is_a_new_failure() -> None:
+    """A stable minute lies between them."""
+    service = failing_service()
+    service.crash(60)
+    for wall_ms in (1, 2, 3):
+        service.crash(wall_ms=wall_ms)
+    assert service.report.failed_ms == 3
+
+
+def test_marked_service_is_failing_again_once_it_is_stopped_in_a_new_term() -> None:
+    """It has not proved anything."""
+    service = failing_service()
+    service.term += 1
+    service.start(30)
+    service.policy.on_stop(service.now)
+    assert service.report.state is ServiceState.FAILING
+
+
+def test_expired_mark_does_not_use_up_the_forgiveness() -> None:
+    """The next mark can still be forgiven."""
+    service = failing_service()
+    service.wait(HOUR_S)
+    service.policy.on_stable_elsewhere(service.now)
+    for _ in range(3):
+        service.crash()
+    assert service.report.mark == FailingMark.NEW
+
+
+def test_leftover_process_counts_as_running_until_the_stop() -> None:
+    """The drain waits for it, even if the service is failing."""
+    service = failing_service()
+    service.start()
+    service.policy.leftover = "celery (pid 812)"
+    assert (service.report.state, service.report.leftover) == (ServiceState.RUNNING, "celery (pid 812)")
+    service.policy.on_stop(service.now)
+    assert (service.report.state, service.report.leftover) == (ServiceState.FAILING, "")

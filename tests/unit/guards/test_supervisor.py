@@ -15,7 +15,7 @@ import os, signal
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
-from leader.guards.processes import JobCommand, spawn
+from leader.guards.processes import JobCommand, adopt_orphans, has_children, spawn
 from leader.guards.foreground import ForegroundJobRunner
 from leader.guards.signal_pipe import SignalPipe
 """
@@ -63,6 +63,38 @@ print(ended.exit_code, ended.stop_reason, runner.has_survivors())
 def test_command_is_killed_when_its_supervisor_dies() -> None:
     """Nothing would stop it at the end of the lease."""
     assert output_of(KILLS_SUPERVISOR) == "137 its supervisor was killed False\n"
+
+
+KILLS_FOREGROUND = """
+adopt_orphans()
+if os.fork() == 0:
+    runner = ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS))
+    runner.run(["sh", "-c", f"kill -KILL {os.getpid()}; exec sleep 100"], {})
+print(sorted([os.wait()[1], os.wait()[1]]), has_children())
+"""
+
+
+def test_command_is_killed_when_the_foreground_process_dies() -> None:
+    """The supervisor then exits with 0, and leaves no process behind."""
+    assert output_of(KILLS_FOREGROUND) == "[0, 9] False\n"
+
+
+SUPERVISOR_CANNOT_FORK = """
+def fail():
+    raise BlockingIOError(11, "no process is left")
+
+os.register_at_fork(after_in_child=lambda: setattr(os, "fork", fail))
+try:
+    ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS)).run(["true"], {})
+except OSError as error:
+    print(error.errno)
+print(os.waitstatus_to_exitcode(os.wait()[1]))
+"""
+
+
+def test_system_error_of_the_supervisor_is_raised_in_the_foreground_process() -> None:
+    """The supervisor exits, and does not return into the caller's code."""
+    assert output_of(SUPERVISOR_CANNOT_FORK) == "11\n1\n"
 
 
 SIGNAL_BEFORE_START = """
