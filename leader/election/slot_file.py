@@ -55,7 +55,7 @@ class DoubleBufferedFile:
         """
         content = read_limited(self._path, MAX_STATE_FILE_BYTES)
         slot_bytes = len(content) // SLOTS
-        slots = [content[at : at + slot_bytes] for at in range(0, SLOTS * slot_bytes, slot_bytes or 1)]
+        slots = [content[index * slot_bytes : (index + 1) * slot_bytes] for index in range(SLOTS)]
         texts = dict(filter(None, map(_parse_slot, slots)))
         if not texts or slot_bytes % BLOCK_BYTES:
             return content.decode()
@@ -72,7 +72,7 @@ class DoubleBufferedFile:
         state = self._state
         if state is None or not self._try_overwrite(state, text):
             self._state = None
-            self._state = self._recreate(text, state.newest + 1 if state else 0)
+            self._state = self._recreate(text)
 
     def _try_overwrite(self, state: _DoubleBufferedFileState, text: str) -> bool:
         """Write `text` over the older of the two copies in the file.
@@ -102,18 +102,17 @@ class DoubleBufferedFile:
         self._state = _DoubleBufferedFileState(state.device, state.inode, state.slot_bytes, number)
         return True
 
-    def _recreate(self, text: str, number: int) -> _DoubleBufferedFileState:
+    def _recreate(self, text: str) -> _DoubleBufferedFileState:
         """Replace the file with one that has room for two copies of `text`, and return its state.
 
-        `number` is the sequence number of this write.
+        The second slot is blank, so the sequence numbers can start from 0 again.
         """
         slot_bytes = BLOCK_BYTES
-        while (slot := _encode_slot(number, text, slot_bytes)) is None:
+        while (slot := _encode_slot(0, text, slot_bytes)) is None:
             slot_bytes += BLOCK_BYTES
         blank = b" " * (slot_bytes - 1) + b"\n"
-        slots = [slot, blank] if number % SLOTS == 0 else [blank, slot]
-        replace(self._path, b"".join(slots).decode(), durably=self._durably)
-        return self._stat(slot_bytes, number)
+        replace(self._path, (slot + blank).decode(), durably=self._durably)
+        return self._stat(slot_bytes, 0)
 
     def _stat(self, slot_bytes: int, newest: int) -> _DoubleBufferedFileState:
         status = self._path.stat()

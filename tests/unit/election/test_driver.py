@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base import clock
 from leader.election.lease_files import lease_directory
 from leader.election.rules.calls import LeaseState
 from leader.election.rules.events import EligibilityChanged, StepDownRequested, TimerFired
@@ -315,6 +316,30 @@ async def test_closed_driver_sends_no_more_heartbeats_and_stops_the_term_writer(
     node.driver.close()
     await sleep_ms(LEASE_MS)
     assert (len(node.servers["x"].heartbeats), node.term_writer.is_running) == (1, False)
+
+
+@in_virtual_time
+async def test_timers_run_although_no_server_has_replied_since_the_start(tmp_path) -> None:
+    """The resumption is given up after a lease."""
+    before = RunningNode(tmp_path)
+    await before.lead()
+    node = RunningNode(tmp_path, restarts=before)
+    for server in node.servers.values():
+        server.delay_ms = 10 * LEASE_MS
+    await node.driver.wait_resumed("default")
+    assert (node.leads(), elapsed_ms()) == (False, 2 * LEASE_MS)
+
+
+@in_virtual_time
+async def test_timer_that_fires_early_is_set_again(tmp_path) -> None:
+    """The event loop has its own clock, which here gains a millisecond on the boot clock."""
+    node = RunningNode(tmp_path)
+    await settle()
+    now_ns = clock.now_ns
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(clock, "now_ns", lambda: now_ns() - 1_000_000)
+        await sleep_ms(HEARTBEAT_MS + 2)
+    assert len(node.servers["x"].heartbeats) == 2
 
 
 # The runtime directory.

@@ -1,6 +1,7 @@
 """Which lease notifications are delivered immediately, and which are batched."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from leader.election.notifications import (
     BATCH_DELAY_S,
@@ -199,3 +200,12 @@ async def test_closed_batcher_delivers_nothing() -> None:
     harness.batcher.close()
     await sleep_ms(BATCH_DELAY_MS + 1)
     assert harness.batches == []
+
+
+@in_virtual_time
+async def test_release_without_a_holder_counts_as_a_handover() -> None:
+    """No agent writes one, but anybody may publish it."""
+    harness = BatcherHarness("other")
+    harness.put(1, LeaseState.RELEASED, "c")
+    harness.batcher.put("x", PublishedLeaseRecord("default", replace(released(successor="c"), holder=None)))
+    assert len(harness.handovers) == 2

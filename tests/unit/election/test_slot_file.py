@@ -132,3 +132,35 @@ def test_file_in_foreign_format_is_read_verbatim(path: Path, content: str) -> No
     """The caller decides whether the content is valid."""
     path.write_text(content)
     assert DoubleBufferedFile(path, durably=True).read() == content
+
+
+def test_write_replaces_a_file_that_another_writer_has_put_there(path: Path) -> None:
+    """That file has the same size, and higher sequence numbers that would hide a write in place."""
+    slots, other = file_with(path, "one"), path.with_name("backup")
+    file_with(other, "a", "b", "c")
+    other.rename(path)
+    slots.write("two")
+    assert DoubleBufferedFile(path, durably=True).read() == "two"
+
+
+def test_truncated_file_is_not_read_as_an_older_text_and_is_replaced_by_the_next_write(path: Path) -> None:
+    """The first slot is intact, but the newer text is lost. An old term must not pass for the highest."""
+    slots = file_with(path, "one", "two")
+    os.truncate(path, BLOCK_BYTES)
+    assert DoubleBufferedFile(path, durably=True).read() == path.read_text()
+    slots.write("three")
+    assert DoubleBufferedFile(path, durably=True).read() == "three"
+
+
+@pytest.mark.parametrize(("spare_bytes", "blocks"), [(1, 2), (0, 4)])
+def test_slot_has_room_for_its_header_text_and_newline(path: Path, spare_bytes: int, blocks: int) -> None:
+    """The header is the sequence number and the checksum."""
+    text = "x" * (BLOCK_BYTES - len("0 01234567 ") - spare_bytes)
+    assert file_with(path, text).read() == text
+    assert path.stat().st_size == blocks * BLOCK_BYTES
+
+
+def test_write_in_place_closes_the_file(path: Path) -> None:
+    """An agent writes it at every change of leader."""
+    file_with(path, "one", "two")
+    assert path not in {descriptor.resolve() for descriptor in Path("/proc/self/fd").iterdir()}

@@ -215,3 +215,9 @@ def test_world_writable_directory_prevents_startup(tmp_path: Path) -> None:
     (tmp_path / "state").chmod(0o777)
     with pytest.raises(ConfigurationError, match="everybody may write"):
         make_directory(tmp_path / "state", 0o700)
+
+
+def test_missing_holder_file_needs_no_write_access(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a read-only file system, even removing a file that does not exist fails."""
+    monkeypatch.setattr(os, "unlink", no_space)
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {}

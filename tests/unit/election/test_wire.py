@@ -197,3 +197,17 @@ def test_malformed_handover_announcement_is_rejected(values: object) -> None:
     """This covers an election without a successor, and invalid node or election names."""
     with pytest.raises(ValueError):  # noqa: PT011  the message depends on the invalid field
         decode_announcement(values)
+
+
+def test_configuration_has_a_previous_list_and_lease_only_during_a_change() -> None:
+    """The script compares the encoded form with the stored one."""
+    _, arguments = encode(KEYSPACE, QuorumCompatibilityKey(1, "f" * 16, 10_000), [], "")
+    assert arguments[2:6] == ["1", "f" * 16, "", "10000"]
+    outcome = decode(reply(configuration=["2", "f" * 16, "e" * 16 + ":5000", "10000", "n2"]), [])
+    assert outcome.configuration == OWN_CONFIGURATION
+
+
+def test_released_record_names_its_successor() -> None:
+    """That node claims without a delay."""
+    notice = decode_notice(["default", *RECORD[:4], "released", *RECORD[5:8], "n2"])
+    assert (notice.record.state, notice.record.successor) == (LeaseState.RELEASED, "n2")

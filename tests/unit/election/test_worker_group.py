@@ -29,6 +29,7 @@ async def start_group_with_duplicate() -> RedisWorkerGroup:
     group, node = start_group()
     server = node.servers["z"].model = node.servers["x"].model
     await node.send(OBSERVE, to="xy")
+    group.check_distinct(group.workers["x"])  # z has not replied yet
     server.change_id()
     await node.send(OBSERVE, to="z")
     return group

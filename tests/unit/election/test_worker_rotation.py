@@ -95,7 +95,9 @@ def test_failed_registry_read_passes_turn_to_next_responsive_server(now: list[in
     first = ask_with_retry(rotation, "abc")
     rotation.record_failure(first)
     second = ask_once(rotation, "abc")
-    assert second != first
+    assert second not in ("", first)
+    rotation.record_failure(first)
+    assert ask_once(rotation, "abc") == "", "a failure after the server's turn changes nothing"
     for worker in workers.values():
         worker.problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
     rotation.record_failure(second)
@@ -113,3 +115,13 @@ def test_first_server_to_recover_from_an_outage_gets_a_turn_at_once() -> None:
         workers[name].problem = None
         rotation.record_recovery(name)
         assert ask_once(rotation, "abc") == expected
+
+
+def test_next_turn_is_due_after_three_quarters_of_a_heartbeat(now: list[int]) -> None:
+    """A heartbeat that is slightly early must not skip its read."""
+    rotation = NodeRegistryReadRotation({"a": FakeWorker()}, HEARTBEAT_NS)
+    turns = []
+    for elapsed_ns in (0, HEARTBEAT_NS * 3 // 4, 1):
+        now[0] += elapsed_ns
+        turns.append(rotation.take_turn("a"))
+    assert turns == [True, False, True]
