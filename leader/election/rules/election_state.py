@@ -125,7 +125,7 @@ class ElectionStateTracker:
         because it may simply have restarted.
         """
         tracker = self.trackers.get(name)
-        if tracker is None or tracker.unresponsive or tracker.process == process:
+        if tracker is None or tracker.unresponsive:
             return False
         return tracker.server != run_id_of(process)
 

@@ -167,3 +167,9 @@ def test_earliest_timer_of_all_elections_is_due_first() -> None:
     """An election is due from its own moment on."""
     member = NodeElectionCoordinator({"late": FakeElector(wake_at=20), "early": FakeElector(wake_at=10)}, {})
     assert (member.wake_at, member.due(9), member.due(10)) == (10, [], ["early"])
+
+
+def test_node_is_not_quiescent_while_one_of_its_elections_hands_over() -> None:
+    """A restart would interrupt that hand-over."""
+    electors = {"default": FakeElector(), "reports": FakeElector(is_handing_over=True)}
+    assert not NodeElectionCoordinator(electors, {}).is_quiescent

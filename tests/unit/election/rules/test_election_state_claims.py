@@ -7,7 +7,12 @@ import pytest
 from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import LeaseHolder, QuorumCompatibilityKey
 from leader.election.rules.election_state import TEN_YEARS_MS, ElectionStateTracker
-from leader.election.rules.events import CandidateNode, NodeRegistryRead
+from leader.election.rules.events import (
+    CandidateNode,
+    LeaseClaimBlockReason,
+    LeaseClaimsBlocked,
+    NodeRegistryRead,
+)
 from leader.election.rules.quorum import JointQuorum
 from tests.rules.driver import (
     CONFIGURATION,
@@ -127,6 +132,33 @@ def test_release_without_a_successor_and_a_later_leader_name_no_successor() -> N
     assert node.elector.election_state.successors() == set()
 
 
+@pytest.mark.parametrize(("seen_later_ns", "stopped"), [(0, {"b"}), (1, set())])
+def test_node_may_have_stopped_until_it_registers_after_its_release(seen_later_ns, stopped) -> None:
+    """The release arrives as a notification. Holding the lease is no such sign."""
+    node = Driver(OBSERVER)
+    node.wait(100)
+    node.answer("x", held())
+    node.handle(NodeRegistryRead((rival(seen_at=node.now_ns + seen_later_ns),)))
+    assert node.elector.election_state.possibly_stopped() == set()
+    node.notice("x", released(2))
+    assert node.elector.election_state.possibly_stopped() == stopped
+
+
+def test_holders_term_counts_as_seen_although_the_records_own_is_lower() -> None:
+    """No agent writes such a record, but the next term must exceed both (R2)."""
+    node = Driver(OBSERVER)
+    node.answer("x", replace(held(), term=0))
+    assert node.elector.election_state.known_term == held().holder.term
+
+
+def test_lease_may_open_from_the_moment_at_which_one_record_is_takeable() -> None:
+    """Before that, the elector skips the computation of a claim."""
+    node = Driver(OBSERVER)
+    node.answer("x", held())
+    state = node.elector.election_state
+    assert (state.may_open_by(LEASE_NS - 1), state.may_open_by(LEASE_NS)) == (False, True)
+
+
 # Configurations (rule R10).
 
 OUTDATED = QuorumCompatibilityKey(1, "first list", LEASE_MS)
@@ -175,6 +207,13 @@ def test_outdated_server_is_not_overruled_while_a_live_node_is_two_steps_behind(
     assert node.elector.election_state.accepts_configuration(node.now_ns) is is_accepted
 
 
+def test_block_names_the_refusing_server_and_the_node_that_configured_it() -> None:
+    """The test driver's replies name node a."""
+    node = observer_of(None, FOREIGN, None)
+    block = LeaseClaimsBlocked(LeaseClaimBlockReason.OTHER_CONFIGURATION, "y", "a")
+    assert node.elector.election_state.claim_block(node.now_ns) == block
+
+
 # Two servers behind one name (rule R7).
 
 
@@ -199,6 +238,16 @@ def test_only_a_live_nodes_report_of_another_run_id_makes_a_name_ambiguous(
     state = node.elector.election_state
     assert state.ambiguous_instances(node.now_ns + LEASE_NS - 1) == []
     assert state.ambiguous_instances(node.now_ns + LEASE_NS) == ambiguous
+
+
+def test_server_that_has_stopped_responding_is_not_ambiguous() -> None:
+    """It may have restarted, which the other node has seen first."""
+    node = Driver(OBSERVER)
+    node.answer("x", held(process="run:1"))
+    node.wait(HEARTBEAT_MS)
+    node.miss("x")
+    node.handle(NodeRegistryRead((rival(seen_at=node.now_ns, processes=(("x", "other:1"),)),)))
+    assert node.elector.election_state.ambiguous_instances(node.now_ns + LEASE_NS) == []
 
 
 # Two lists during a quorum change.

@@ -18,6 +18,7 @@ from leader.election.rules.events import (
     NodeRegistryRead,
     PreemptionDeferred,
     StepDownRequested,
+    TimerFired,
 )
 from leader.election.rules.handover_policy import HandoverProposal
 from tests.rules.driver import (
@@ -59,6 +60,7 @@ def test_reason_and_start_of_the_role_follow_each_change() -> None:
     """The reason explains why the node does not lead, so winning clears it."""
     node = Driver()
     elector = node.elector
+    assert elector.reason == ""
     node.handle(PAUSED)
     assert (elector.reason, elector.role_since) == ("paused", 0)
     node.handle(EligibilityChanged(allowed=True, reason="resumed"))
@@ -78,6 +80,20 @@ def test_leading_term_and_remaining_time_are_zero_unless_the_node_leads() -> Non
     deadline = (100 + VALIDITY_MS) * MILLISECOND_NS
     assert (elector.leading_term(deadline - 1), elector.remaining_ns(deadline - 1)) == (term, 1)
     assert (elector.leading_term(deadline + 1), elector.remaining_ns(deadline + 1)) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("late_ms", "cause"),
+    [(HEARTBEAT_MS, LeadershipEndCause.QUORUM_LOST), (HEARTBEAT_MS + 1, LeadershipEndCause.FROZEN)],
+)
+def test_expired_lease_is_blamed_on_a_stall_if_the_timer_is_over_a_heartbeat_late(late_ms, cause) -> None:
+    """No server replies, and the last timer is the one for the deadline."""
+    node = Driver()
+    node.lead()
+    node.wait(VALIDITY_MS - 1)
+    node.pause(1 + late_ms)
+    node.handle(TimerFired())
+    assert [ended.cause for ended in node.did(LeadershipEnded)] == [cause]
 
 
 def test_disk_counts_as_failed_once_a_term_write_takes_longer_than_a_heartbeat() -> None:
@@ -182,6 +198,28 @@ def test_preemption_waits_during_a_deferral(moment_ms: int, *, leads: bool) -> N
     node.wait(moment_ms)
     show_nodes(node, b=200)
     assert node.leads() is leads
+
+
+def test_handover_to_another_node_does_not_count_as_a_failed_preemption() -> None:
+    """Node b becomes stable while this node waits for its jobs. In the next term, the delay is unchanged."""
+    node = Driver(replace(PREEMPTIBLE, preempt_delay_ms=1000))
+    node.jobs_end_at_once = False
+    term = node.lead().term
+    node.handle(StepDownRequested("asked", "c", cooldown=False))
+    for _ in range(2):
+        show_nodes(node, b=200)
+        node.wait(1000)
+    node.handle(LeaderJobsEnded(term))
+    third = LeaseHolder("c", "c-1", term + 1)
+    node.answer_all(held(8, third), "x", "y")
+    for name in "xy":
+        node.notice(name, released(9, third, successor="a"))
+    node.grant("x")
+    node.grant("y")
+    assert node.leads()
+    node.wait(1000)
+    show_nodes(node, b=200)
+    assert not node.leads()
 
 
 # The hand-over policy.

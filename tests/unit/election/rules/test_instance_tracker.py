@@ -210,3 +210,12 @@ def test_timeout_of_an_unknown_request_is_ignored() -> None:
     tracker = ServerLeaseTracker("x", 0)
     observe(tracker, HELD, 0, 1)
     assert (tracker.on_timeout("forgotten"), tracker.unresponsive) == (None, False)
+
+
+def test_timeout_counts_although_a_request_of_the_same_moment_was_answered() -> None:
+    """Only the reply to a newer request would show that the server has recovered."""
+    tracker = ServerLeaseTracker("x", 0)
+    tracker.on_send("lost", ObserveLease(), 10)
+    observe(tracker, HELD, 10, 11)
+    tracker.on_timeout("lost")
+    assert tracker.unresponsive

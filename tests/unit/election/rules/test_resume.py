@@ -22,6 +22,7 @@ def test_holder_file_stores_holders_per_election() -> None:
     """Elections without holders are omitted."""
     text = encode_holder_file(HERE, {"default": (OLD, NEW), "mail": (OLD,), "none": ()})
     assert resumable_holders(text, HERE) == {"default": (OLD, NEW), "mail": (OLD,)}
+    assert "none" not in json.loads(text)["holders"]
 
 
 def test_only_newest_term_of_an_election_is_resumable() -> None:
@@ -53,6 +54,7 @@ def test_another_nodes_holder_is_not_resumed() -> None:
         encode_holder_file(HERE, {"default": (OLD,)}).replace("a:a-0:7", "a:a-0"),
         encode_holder_file(HERE, {"default": (OLD,)}).replace('"a:a-0:7"', "7"),
         encode_holder_file(HERE, {"default": (OLD,)}).replace('["a:a-0:7"]', "7"),
+        encode_holder_file(HERE, {"default": (OLD,)}).replace('["a:a-0:7"]', "[]"),
         encode_holder_file(HERE, {"default": (OLD,)}).replace('{"default": ["a:a-0:7"]}', "[]"),
     ],
 )
@@ -77,10 +79,8 @@ def test_hook_terms_are_restored_after_restart() -> None:
 
 def test_hook_term_defaults_to_holder_term_if_file_has_no_hook_terms() -> None:
     """The hooks are new in the configuration, and `on_gained` runs only when a leadership begins."""
-    assert read_hook_terms(encode_holder_file(HERE, {"default": (OLD, NEW)}), HERE, ("default", "mail")) == {
-        "default": 7,
-        "mail": 0,
-    }
+    text = encode_holder_file(HERE, {"default": (replace(OLD, term=6), NEW)})
+    assert read_hook_terms(text, HERE, ("default", "mail")) == {"default": 7, "mail": 0}
 
 
 @pytest.mark.parametrize(

@@ -109,6 +109,11 @@ def test_claim_backoff_doubles_up_to_half_a_lease(failures: int, round_trip_ns: 
     assert longest >= min(step_ns(round_trip_ns), LEASE_NS // 2)
 
 
+def test_first_claim_backoffs_are_one_two_and_four_steps() -> None:
+    """A split vote is usually resolved within milliseconds."""
+    assert [max_backoff_ns(failures, 0, LEASE_NS) // step_ns(0) for failures in range(3)] == [1, 2, 4]
+
+
 ELIGIBLE = CandidateNode("b", 100, contends=True, sees_majority=True, seen_at=0)
 
 

@@ -74,7 +74,7 @@ def test_tenure_leads_only_in_leading_stage_and_before_deadline() -> None:
     deadline = 10 + 900 * MILLISECOND_NS
     assert not tenure.leads(30)
     tenure.enter(TenureStage.LEADING, 30)
-    assert tenure.deadline == deadline
+    assert (tenure.began, tenure.deadline) == (30, deadline)
     assert tenure.leads(deadline - 1)
     assert not tenure.leads(deadline)
 
