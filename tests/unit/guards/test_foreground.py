@@ -137,6 +137,15 @@ def test_renewal_that_arrived_while_the_foreground_process_stalled_counts(job, c
     assert job.run().stop_reason == ""
 
 
+def test_renewal_that_arrived_during_a_stall_after_a_signal_counts(job, clock, kernel) -> None:
+    """The stall begins before the deadline, while the signal is forwarded, and ends after it."""
+    kernel.killpg = lambda *_: clock.wait(at_ns(12))
+    clock.at(5, signal.raise_signal, signal.SIGWINCH)
+    job.at(9, REPORT, f"sure {at_ns(20)}\n")
+    job.at(15, END)
+    assert job.run().stop_reason == ""
+
+
 def test_guard_stays_open_until_the_job_of_a_killed_supervisor_is_gone(job, clock, agent, kernel) -> None:
     """A hand-over must wait for that kill."""
     lease = JobLeadershipClient("agent.sock", "default")
@@ -240,6 +249,7 @@ def test_terminal_is_taken_back_at_the_end_and_a_death_by_sigint_is_ctrl_c(
     terminal_job, clock, kernel, status, expected_flags
 ) -> None:
     """The key's signal goes to the job alone. A SIGTSTP for the guard is forwarded."""
+    signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # any handler would feed the guard's pipe
     clock.at(2, signal.raise_signal, signal.SIGTSTP)
     terminal_job.at(3, END, status)
     assert flags(terminal_job.run()) == expected_flags
