@@ -175,7 +175,8 @@ def wait_to_lead(
         guard, obstacle = try_to_lead(lease, retry_unknown=retry_unknown)
         if guard is not None:
             return guard
-        is_long = now_ns() - began_ns > REPORT_AFTER_NS < until_ns - began_ns
+        # A short obstacle, such as a restart of the agent, is routine. The caller reports a timeout itself.
+        is_long = min(now_ns(), until_ns) - began_ns > REPORT_AFTER_NS
         if obstacle not in ("", reported) and is_long:
             reported = obstacle
             print_error(program, f"waiting to lead: {reported}")
