@@ -340,7 +340,7 @@ def test_lock_is_held_when_command_closes_inherited_descriptors(file: Path) -> N
     script = "import os; os.closerange(3, 1000); print('began', flush=True); input()"
     with held(file, 41, sys.executable, "-c", script) as holder:
         (keeper,) = have_open(file)
-        assert keeper != holder.pid
+        assert os.getsid(keeper) != os.getsid(holder.pid)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
             os.kill(keeper, number)
         assert have_open(file) == [keeper]

@@ -150,7 +150,7 @@ def test_process_with_an_odd_name_is_found_and_described_in_printable_ascii() ->
     assert output_of(ODD_NAME) == "a) S 1 ?? (pid N) True True\n? (pid N) None set()\n"
 
 
-# Virtual processes.
+# Signals and the terminal, with virtual processes.
 
 
 @pytest.mark.parametrize(

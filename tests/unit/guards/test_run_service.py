@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.api.lease_policy import NEVER_NS, REASON_HANDOVER
-from leader.guards import run
+from leader.guards import fence, run
 from leader.guards.service_lock import ServiceLock
 from leader.guards.service_supervisor import REASON_SIGNAL
 from tests.unit.guards.virtual_agent import response
@@ -77,9 +77,17 @@ def test_wrong_arguments_exit_2_without_a_start(leader_run, options, message) ->
     assert message in leader_run.messages[0]
 
 
-def test_help_is_left_to_the_full_command_line(leader_run) -> None:
-    """No exit code is the sign for that."""
-    assert leader_run("--help") == (0, None)
+@pytest.mark.parametrize("guard", [run, fence])
+def test_closed_stream_is_reopened_and_help_is_left_to_the_full_command_line(guard) -> None:
+    """A socket or the term file would otherwise get the stream's descriptor."""
+    stdin = os.dup(0)
+    os.close(0)
+    try:
+        assert guard.main(["--help"]) is None
+        assert Path("/proc/self/fd/0").readlink() == Path(os.devnull)
+    finally:
+        os.dup2(stdin, 0)
+        os.close(stdin)
 
 
 @pytest.mark.parametrize(
@@ -181,6 +189,12 @@ def test_waiting_service_exits_0_at_a_signal_but_leaves_an_ignored_one_alone(lea
     leader_run.signal_at(1, signal.SIGINT)
     leader_run.signal_at(2, signal.SIGQUIT)
     assert (leader_run(*SERVICE), leader_run.starts) == ((2, 0), [])
+
+
+def test_signal_before_the_first_attempt_prevents_the_start(leader_run, agent) -> None:
+    """The service does not even query the agent."""
+    leader_run.signal_at(0)
+    assert (leader_run(*SERVICE), leader_run.starts, agent.queries) == ((0, 0), [], [])
 
 
 def test_follower_rejects_a_grace_period_that_would_fail_at_the_failover(leader_run, agent) -> None:

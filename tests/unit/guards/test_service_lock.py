@@ -1,6 +1,7 @@
 """`ServiceLock` on real directories. Its locks belong to open files, so one process can play each copy."""
 
 import os
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -9,6 +10,8 @@ import pytest
 from leader.errors import Refused
 from leader.guards import service_lock
 from leader.guards.service_lock import PUBLIC_LOCK_TIMEOUT_NS, ServiceLock
+from tests.support.processes import running
+from tests.unit.guards.descriptors import open_files
 
 MakeLock = Callable[..., ServiceLock]
 
@@ -33,7 +36,7 @@ def make_lock(path: Path) -> Iterator[MakeLock]:
 @pytest.fixture
 def advance(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
     """Return a function that advances the lock's clock."""
-    steps = []
+    steps = [10**15]
     monkeypatch.setattr(service_lock, "now_ns", lambda: sum(steps))
     return steps.append
 
@@ -92,6 +95,37 @@ def test_timeout_starts_when_the_private_lock_is_free(make_lock: MakeLock, advan
     advance(PUBLIC_LOCK_TIMEOUT_NS)
     leader_run.release()
     assert not new.try_acquire()
+
+
+def test_timeout_starts_again_for_each_start(make_lock: MakeLock, advance) -> None:
+    """Another copy may have started unregistered since the last one."""
+    other, service = make_lock(private=""), make_lock()
+    for _ in range(2):
+        assert other.try_acquire()
+        assert not service.try_acquire()
+        other.release()
+        assert service.try_acquire()
+        service.release()
+        advance(PUBLIC_LOCK_TIMEOUT_NS)
+
+
+def test_registering_again_opens_no_further_descriptor(make_lock: MakeLock, path: Path) -> None:
+    """A service registers at each change of its state."""
+    lock = make_lock()
+    assert lock.try_acquire()
+    before = open_files(path.parent.resolve())
+    lock.set_private_directory("private")
+    assert open_files(path.parent.resolve()) == before
+
+
+def test_command_keeps_the_lock_after_leader_run_has_released_it(make_lock: MakeLock) -> None:
+    """It may have survived both supervisors."""
+    lock = make_lock()
+    assert lock.try_acquire()
+    with running(["cat"], stdin=subprocess.PIPE, close_fds=False):
+        lock.release()
+        assert not make_lock().try_acquire()
+    assert make_lock().try_acquire()
 
 
 def test_private_directory_suffices_if_that_of_the_socket_is_unreadable(

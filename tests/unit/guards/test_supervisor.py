@@ -1,4 +1,7 @@
-"""How the job supervisor detects a command's exit, and reports a command that it killed."""
+"""The foreground process and its supervisor as real processes.
+
+`test_foreground.py` and `test_supervisor_stops.py` check the decisions of each in virtual time.
+"""
 
 import os
 import subprocess
