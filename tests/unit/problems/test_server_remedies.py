@@ -6,6 +6,7 @@ import pytest
 
 from leader.membership.entry import NodeRegistryEntry, digest_hosted_server, find_server_nodes
 from leader.model.cluster_state import ClusterState
+from leader.model.cron_readiness import CronReadiness, NodeCronReadinessFault
 from leader.model.server_hosts import ServerHosts, ServerLauncher
 from leader.problems.problem_rules import find_problems
 from leader.redis_client.problems import (
@@ -15,7 +16,7 @@ from leader.redis_client.problems import (
     explain_timeout,
 )
 from leader.redis_client.server_faults import describe_server_fault
-from tests.unit.problems.safeguard_examples import healthy_state, with_view
+from tests.unit.problems.safeguard_examples import healthy_state, with_node, with_view
 
 FAULTS = {
     "stopped": lambda context: explain_failure(context, ConnectionRefusedError(111, "refused")),
@@ -81,6 +82,52 @@ def test_server_that_is_lost_with_its_node_has_one_remedy_for_both(
     """A refused connection proves that the machine runs."""
     state = replace(with_faults(SYSTEMD, c=fault), alive={"a", "b"}, last_seen_ms_ago={"c": 0})
     assert first_problem(state) == (text, remedy)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "fault", "dead", "text", "remedy"),
+    [
+        (
+            ServerHosts(),
+            "silent",
+            "c",
+            "c is down, and Redis server c did not answer within 1000 ms",
+            "start the machine c, or check its network",
+        ),
+        (
+            SYSTEMD,
+            "stopped",
+            "b",
+            "b is down, and the Redis server on c refuses connections",
+            "run on c: systemctl start leader-redis; check b",
+        ),
+        (ServerHosts(NODES), "stopped", "c", "c and its Redis server are down", "start Redis on c"),
+    ],
+    ids=["unknown machine", "other machine", "external server"],
+)
+def test_remedy_of_a_lost_node_and_server_names_only_known_units(hosts, fault, dead, text, remedy) -> None:
+    """Both have stopped at the same time."""
+    state = replace(with_faults(hosts, c=fault), alive=set(NODES) - {dead}, last_seen_ms_ago={dead: 0})
+    assert first_problem(state) == (text, remedy)
+
+
+@pytest.mark.parametrize(
+    ("priority", "spares"),
+    [({"default": 1, "db": 0}, "1"), ({"default": 0}, "no"), ({"default": 1, "db": 1}, "no")],
+)
+def test_spare_leader_can_take_over_all_of_its_elections(priority: dict, spares: str) -> None:
+    """Node b has these priorities, and its cron lacks the lines of db."""
+    state = with_node(with_faults(SYSTEMD, c="silent"), "b", priority=priority)
+    faults = [NodeCronReadinessFault("db", "b", CronReadiness.NO_LINES)]
+    state = replace(state, alive={"a", "b"}, last_seen_ms_ago={"c": 0}, cron_faults=faults)
+    assert find_problems(state)[0].note == f"{spares} spare leader; 2 of 3 Redis servers left"
+
+
+def test_advice_without_systemd_or_known_nodes_names_neither() -> None:
+    """One unknown node makes it name all servers."""
+    hosts = ServerHosts({"x": "web1"}, ServerLauncher.COMMAND)
+    assert hosts.start_advice("x", "y") == "start `leader redis`, or its container, on the machines of x, y"
+    assert hosts.silence_advice("x") == "check the network to web1, and that Redis runs there"
 
 
 def test_silent_server_of_a_live_node_does_not_blame_the_machine() -> None:

@@ -26,6 +26,7 @@ from leader.model.schedule import UTC
 from leader.problems.asking_lines import ADVICE
 from tests.support.inventories import CrontabTree
 from tests.support.scheduler import scheduler_crontab
+from tests.unit.jobs.crontab.parsed_lines import parse_command
 
 G = "leader is-leader"
 SPOOL = "/var/spool/cron/crontabs"
@@ -185,10 +186,10 @@ def write_program(path, text):
         *((command, reason) for reason, commands in ASKING.items() for command in commands),
     ],
 )
-def test_form_of_line_decides_whether_it_claims(tree, command, expected):
+def test_form_of_line_decides_whether_it_claims(command, expected):
     """A line that asks has the reason that its owner would have to change."""
-    tree.write(f"{PATH}LEADER={OWN_COMMAND}\n* * * * * root {command}\n")
-    assert set(decisions(scan(tree))) == {expected}
+    lines = inventory_lines(*parse_command(command, "LEADER=/opt/leader"), UTC)
+    assert set(decisions([line for _, line in lines])) == {expected}
 
 
 @pytest.mark.parametrize(
@@ -357,7 +358,8 @@ def test_program_that_the_user_cannot_run_is_skipped(tree, programs):
         ("0 3 * * *", "0 3 * * *", AskReason.SAME_TEXT),
         ("*/10 * * * *", "*/15 * * * *", AskReason.SAME_TEXT),
         ("0 3 1 * *", "0 3 * * 1", AskReason.SAME_TEXT),
-        ("0 3 1 * 1", "0 3 2 * 2", AskReason.SAME_TEXT),
+        ("0 3 1 * 1", "0 3 2 * *", AskReason.SAME_TEXT),
+        ("0 3 2 * *", "0 3 1 * 1", AskReason.SAME_TEXT),
         ("0 3 * * 0", "0 3 * * 7", AskReason.SAME_TEXT),
         ("0 3 * * *", "CRON_TZ=Asia/Tokyo\n0 12 * * *", AskReason.SAME_TEXT),
         ("0 3 * * *", "1 3 * * *", CLAIMS),
@@ -426,6 +428,7 @@ def test_line_claims_under_generated_name_if_its_own_could_lose_runs(tree, other
     lines = scan(tree)
     assert names(lines) == expected_names
     assert lines[0].is_claiming
+    assert lines[0].is_named == bool(expected_names[0])
     assert expected_names[0] or lines[0].job != lines[1].job
 
 

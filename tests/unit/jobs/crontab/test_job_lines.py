@@ -4,7 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from leader.jobs.crontab.job_lines import read_claiming_commands, read_commands, read_job_lines
+from leader.jobs.crontab.job_lines import (
+    find_local_jobs,
+    read_claiming_commands,
+    read_commands,
+    read_job_lines,
+    read_short_commands,
+)
 from leader.model.job_status import JobStatus
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
@@ -26,11 +32,13 @@ def test_command_is_shown_only_while_its_line_has_the_reported_schedule(
 def test_claiming_command_is_given_only_for_a_readable_line(tmp_path, monkeypatch):
     """The agent reports only the reason."""
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
-    CrontabTree(tmp_path).write("@daily root leader is-leader && backup &\n", LINE.file)
-    view = replace(LINE, number=1, guard="is-leader", ask_reason="background")
+    CrontabTree(tmp_path).write("@daily root a\n@daily root leader is-leader && backup &\n", LINE.file)
+    view = replace(LINE, guard="is-leader", ask_reason="background")
     job = JobStatus("backup", lines=(view,))
     assert read_claiming_commands(job, [view])[view].endswith("leader is-leader && backup")
     assert read_claiming_commands(job, []) == {}
+    looping = replace(view, ask_reason="loop")
+    assert read_claiming_commands(replace(job, lines=(looping,)), [looping]) == {}
 
 
 def test_line_is_found_by_the_name_that_it_requests(tmp_path, monkeypatch):
@@ -38,6 +46,36 @@ def test_line_is_found_by_the_name_that_it_requests(tmp_path, monkeypatch):
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     CrontabTree(tmp_path).write("@daily root LEADER_JOB=dump leader is-leader && backup\n", LINE.file)
     assert [local.guard.number for local in read_job_lines(LINE.file, JobStatus("dump"))] == [1]
+    assert read_job_lines(LINE.file, JobStatus("other")) == []
+
+
+def test_typed_name_finds_exact_and_short_names(tmp_path, monkeypatch):
+    """A chosen name has no short form."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    lines = ("pg_dump shop", "pg_dump blog", "LEADER_JOB=db-statistics analyze")
+    CrontabTree(tmp_path).write(SHELL + "".join(f"@daily root {line}\n" for line in lines))
+    names = ("pg_dump", "pg_dump@jobs:3", "db-statistics", "db")
+    assert [len(find_local_jobs(name, str(tmp_path / "socket"))) for name in names] == [2, 1, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("name", "guards", "command", "expected"),
+    [
+        ("dump-aaaaaaaaaa", ["leader-once", "once"], "dump shop", ["dump shop"]),
+        ("dump-aaaaaaaaaa", ["leader-once"], "dump $LEADER_JOB", ["dump $LEADER_JOB"]),
+        ("backup", ["leader-once"], "dump shop", []),
+        ("db-statistics", ["once"], "dump shop", []),
+        ("db-statistics", ["leader-once"], "LEADER_JOB=db-statistics dump shop", []),
+    ],
+)
+def test_summary_has_only_the_commands_of_generated_names(
+    tmp_path, monkeypatch, name, guards, command, expected
+):
+    """A chosen name can look generated."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    CrontabTree(tmp_path).write(f"\n{LINE.schedule} root {command}\n", LINE.file)
+    job = JobStatus(name, lines=tuple(replace(LINE, guard=guard) for guard in guards))
+    assert list(read_short_commands(replace(JOBS, jobs=(job,))).values()) == expected
 
 
 @pytest.mark.parametrize(

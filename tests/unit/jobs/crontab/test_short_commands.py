@@ -29,6 +29,13 @@ from tests.unit.display.job_examples import LINE
         ("sh -c 'tar cf /backup/$(date +%Y/%m).tar'", "tar cf $(date +%Y/%m).tar"),
         ("dump $(/bin/date) $(pwd)/out", "dump $(/bin/date) out"),
         ("$(cat /etc/program) now", "$(cat /etc/program) now"),
+        ("dump `/bin/date`", "dump `/bin/date`"),
+        ("load <input >log now", "load now"),
+        ("rake db:trim days=3 --DAYS=3", "rake db:trim days=3 --DAYS=3"),
+        ("git log -- src", "git log -- src"),
+        ("sh report.sh -c", "report.sh -c"),
+        ("python3 -c pass", "python3 -c pass"),
+        ("expand { a }", "expand { a }"),
         ("A=1", ""),
     ],
 )
@@ -59,6 +66,14 @@ def test_short_command_has_no_guard_setting_directory_or_redirection(command: st
 def test_short_command_keeps_its_operators(command: str, shortened: str) -> None:
     """A semicolon that the line lacks would suggest that the guard covers only the first command."""
     assert shorten_command(f"leader is-leader && {command}") == shortened
+
+
+@pytest.mark.parametrize(
+    ("command", "shortened"), [("sh -c 'a; b'", "a; b"), ("(a; b)", "(a; b)"), ("sh -c 'a\nb'", "a; b")]
+)
+def test_only_command_of_a_line_keeps_only_its_own_brackets(command: str, shortened: str) -> None:
+    """Nothing beside it could be mistaken for a part of it."""
+    assert shorten_command(command) == shortened
 
 
 def shorten_all(commands: dict[str, str]) -> list[str]:
