@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.model.cluster_state import ClusterState
+from leader.model.job_history import JobHistory
 from leader.problems.problem_rules import find_problems
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 from tests.unit.problems.safeguard_examples import UNRESOLVED, with_lines, with_scan_errors, with_view
@@ -38,6 +39,7 @@ NOWHERE = with_lines(FAILING, "abc", job="other")
             id="incomplete scan of a dead node",
         ),
         pytest.param(FAILING, "", id="a live node has the line"),
+        pytest.param(replace(ON_DEAD_NODES, alive={"a", "b"}), "", id="one of two live nodes has it"),
         pytest.param(with_scan_errors(ON_DEAD_NODES, "a", UNRESOLVED), "", id="a live node may have it"),
         pytest.param(replace(ON_DEAD_NODES, recently_seen={"b", "c"}), "", id="they may be rebooting"),
         pytest.param(with_view(ON_DEAD_NODES, tolerates=-1), "", id="cut off"),
@@ -47,3 +49,10 @@ def test_failure_advises_to_forget_the_dead_nodes_only_if_that_ends_it(state, en
     """The failure is listed in each case."""
     (problem,) = (each for each in find_problems(state) if each.kind == "failed")
     assert problem.advice == (ending and f"no running node has its line, and {ending}")
+
+
+def test_job_from_outside_cron_depends_only_on_dead_nodes_with_its_line() -> None:
+    """Its history does not show that it was ever in a crontab."""
+    job = JobHistory(("sync", "default"))
+    assert ON_DEAD_NODES.dead_nodes_keeping(job) == ["b", "c"]
+    assert with_scan_errors(NOWHERE, "b", UNRESOLVED).dead_nodes_keeping(job) == []

@@ -1,6 +1,7 @@
 """The demo's chapters and result table: a failure is reported, and fails the demo."""
 
 import signal
+import subprocess
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -132,3 +133,14 @@ def test_wait_until_raises_after_timeout() -> None:
 def test_format_elapsed_switches_to_seconds_at_one_second(milliseconds: int, shown: str) -> None:
     """Handovers take milliseconds, and failovers take seconds."""
     assert format_elapsed(milliseconds) == shown
+
+
+def test_node_has_exited_once_its_process_has() -> None:
+    """It can then be started again."""
+    with unstarted_cluster() as (stage, _), subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        node = stage.nodes["node-1"]
+        assert node.has_exited()
+        node.process = process
+        assert not node.has_exited()
+        process.communicate()
+        assert (node.has_exited(), node.process) == (True, None)

@@ -1,5 +1,6 @@
 """Which files setup closes to other users. tests/e2e/test_setup.py also checks their group."""
 
+import os
 import stat
 from pathlib import Path
 
@@ -7,6 +8,7 @@ import pytest
 
 from leader.admin.setup import files
 from leader.config.load import load
+from leader.node import origin
 
 
 @pytest.fixture
@@ -55,3 +57,34 @@ def test_certificate_file_is_closed_if_it_has_the_key(folder: Path) -> None:
     assert closed_files(folder, "rediss://a", f'tls.pinned_file = "{path}"') == []
     write_readable(path, both)
     assert closed_files(folder, "rediss://a", f'tls.pinned_file = "{path}"') == [path]
+
+
+@pytest.mark.parametrize(
+    ("existing", "written", "keeps_origin"),
+    [
+        ((), files.CONFIGURATION, False),
+        ((), files.PASSWORD, True),
+        ((files.CONFIGURATION,), files.CONFIGURATION, True),
+    ],
+)
+def test_only_a_first_configuration_makes_the_node_forget_its_origin(
+    folder: Path, monkeypatch, existing, written, keeps_origin
+) -> None:
+    """A machine whose configuration was deleted has left its cluster on purpose."""
+    monkeypatch.setattr(files, "SYSTEM_STATE_DIR", str(folder.parent))
+    for path in (folder.parent / origin.FILE, *(folder / name for name in existing)):
+        path.touch()
+    files.write({written: "text"})
+    assert (folder.parent / origin.FILE).exists() is keeps_origin
+
+
+def test_private_files_are_shared_with_the_services_group(folder: Path, monkeypatch) -> None:
+    """So is a secret that was public. The configuration has no secret, and stays public."""
+    monkeypatch.setattr(files, "GROUP", os.getgid())
+    password = write_readable(folder / "secret", "sesame")
+    (folder / files.CERTIFICATE).touch(0o600)
+    text = f'cluster = "prod"\n[quorum]\ninstances = ["redis://a"]\npassword_file = "{password}"\n'
+    config = load(str(write_readable(folder / files.CONFIGURATION, text)))
+    assert (files.set_permissions(config), files.set_permissions(config)) == ([password], [])
+    modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()}
+    assert modes == {"secret": 0o640, files.CERTIFICATE: 0o640, files.CONFIGURATION: 0o644}

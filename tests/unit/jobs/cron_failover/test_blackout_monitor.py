@@ -7,7 +7,8 @@ import pytest
 
 from leader.base import clock
 from leader.base.durations import MINUTE_MS, SECOND_NS
-from leader.jobs.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.election.rules.events import PreemptionDeferred
+from leader.jobs.cron_failover.blackout_monitor import HandoverBlackoutMonitor, wait_for_blackouts
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.schedule import Schedule
 from tests.unit.jobs.cron_failover.test_detector import IS_LEADER, LINE, START_MS, node
@@ -79,3 +80,32 @@ def test_line_that_never_starts_leaves_time_for_the_hand_over_of_a_service(waiti
     """With this long lease, the next window would open at second 37."""
     assert set(range(60)) - waiting_seconds(has_service=True) == {45, 46, 47}
     assert set(range(60)) - waiting_seconds(run=("done", 0), has_service=True) == set(range(10, 37))
+
+
+async def test_only_preempting_elections_learn_of_the_next_window(monkeypatch):
+    """The periodic task passes it on."""
+    monkeypatch.setattr(clock, "wall_ms", lambda: START_MS + 50_000)
+    monkeypatch.setattr(clock, "now_ns", lambda: 50 * SECOND_NS)
+    settings = {"default": SimpleNamespace(preempt=True), "other": SimpleNamespace(preempt=False)}
+    events = {}
+    driver = SimpleNamespace(
+        electors={name: SimpleNamespace(settings=each) for name, each in settings.items()},
+        guards=SimpleNamespace(of=lambda _: []),
+        feed=events.__setitem__,
+    )
+
+    async def poll_once(_interval_ns, check):
+        check()
+
+    monitor = HandoverBlackoutMonitor(driver, SimpleNamespace(current=node(IS_LEADER)), history=None)
+    await monitor.run(SimpleNamespace(poll=poll_once))
+    assert events == {"default": PreemptionDeferred(57 * SECOND_NS, 70 * SECOND_NS)}
+
+
+async def test_wait_for_blackouts_ends_after_the_longest_window(monkeypatch):
+    """That is 20 s for a service's stop, 3 s before the due time, and 45 s after it."""
+    checks = []
+    monkeypatch.setattr(clock, "now_ns", lambda: len(checks) * SECOND_NS)
+    monkeypatch.setattr("leader.jobs.cron_failover.blackout_monitor.POLL_INTERVAL_S", 0)
+    await wait_for_blackouts(lambda election: checks.append(election) or True, ["default"])
+    assert len(checks) == 68

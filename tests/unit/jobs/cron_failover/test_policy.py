@@ -205,3 +205,21 @@ def test_missing_lines_are_a_fault_if_any_other_node_has_lines(
     policy.update_candidates((candidate("b", LAST, 0), candidate("c", other, 0)), 0)
     policy.observe(CronReadinessObserved(CronReadiness.NO_LINES), 0, 0)
     assert policy.has_fault() == has_fault
+
+
+def test_live_candidates_have_a_priority_and_were_seen_within_a_lease(policy: CronHandoverPolicy) -> None:
+    """Node c has been silent for exactly a lease, and d only observes."""
+    policy.update_candidates(
+        (candidate("b", READY, 1), candidate("c", READY, 0), candidate("d", READY, 1, 0)), 1
+    )
+    assert [other.node for other in policy.live_candidates(LEASE_NS)] == ["b"]
+
+
+@pytest.mark.parametrize(("term", "second", "is_reported"), [(1, 9, True), (1, 8, False), (0, 9, False)])
+def test_blocker_is_reported_only_by_a_leader_whose_hand_over_is_due(
+    policy, term, second, is_reported
+) -> None:
+    """The grace period is 9 s."""
+    policy.observe(CronReadinessObserved(CronReadiness.NO_DAEMON), term, 0)
+    blocker = policy.report(term, 0, second * SECOND_NS).blocker
+    assert blocker == (CronHandoverBlockReason.NO_SUCCESSOR if is_reported else None)
