@@ -84,3 +84,79 @@ def test_fault_of_the_only_server_is_kept_before_its_remedy(advice, has_advice, 
     text = text_of(with_problems(outage, server), is_terminal=is_terminal)
     assert "no job can start here: Redis server db is a replica" in text
     assert ("promote it" in text) == has_advice
+
+
+@pytest.mark.parametrize(("chars", "is_cut"), [(182, False), (183, True)])
+def test_text_may_use_all_200_characters(chars: int, *, is_cut: bool) -> None:
+    """They include the space before the bar."""
+    text = text_of(with_problems(Problem(ProblemKind.NODE_TWIN, "x" * chars)))
+    assert text == "LEADER WARNING - " + ("x" * 179 + "..." if is_cut else "x" * 182)
+
+
+def twin(name: str, chars: int = 1, advice_chars: int = 0) -> Problem:
+    """Return a problem whose message repeats the name, and whose advice repeats it in upper case."""
+    return Problem(ProblemKind.NODE_TWIN, name * chars, node=name, advice=name.upper() * advice_chars)
+
+
+@pytest.mark.parametrize("is_terminal", [False, True])
+@pytest.mark.parametrize(
+    ("problems", "reminders", "expected"),
+    [
+        ([twin("a", 1, 1), twin("b", 1, 174)], "", "a; A; b"),
+        ([twin("a", 1, 1), twin("b", 1, 173)], "", f"a; A; b; {'B' * 173}"),
+        ([twin("a", 1, 190), twin("b")], MUTE, f"a; b; {MUTE}"),
+        ([twin("a", 1, 1), twin("b", 190)], MUTE, f"a; A; and 1 more problem; {MUTE}"),
+        ([twin("a"), twin("b")], "m" * 190, "a; b; reminders: leader status"),
+        ([twin("a", 1, 190), *map(twin, "bcde")], "", "a; b; c; and 2 more problems"),
+        ([twin("a", 300), twin("b")], "", f"{'a' * 159}...; and 1 more problem"),
+    ],
+)
+def test_summary_drops_advice_then_reminders_then_problems(
+    problems, reminders, expected, is_terminal
+) -> None:
+    """The worst problem keeps its advice for as long as possible."""
+    text = text_of(with_problems(*problems, reminders=reminders), is_terminal=is_terminal)
+    assert text == f"LEADER WARNING - {expected}"
+
+
+def test_pipe_gets_all_problems_of_a_kind_with_exact_names_while_they_fit() -> None:
+    """A monitoring system may search for them. A terminal gets short names and local times."""
+    host, at = LONG_NAME.format(1), "2026-11-25T07:00:00Z"
+    outage = Problem(ProblemKind.NO_MAJORITY, "no majority", own_remedy="start it")
+
+    def texts(fault: str) -> list[str]:
+        down = Problem(ProblemKind.SERVER_DOWN, fault, subject="db")
+        verdict = with_problems(outage, down, Problem(ProblemKind.NODE_TWIN, f"{host} at {at}"))
+        verdict = replace(verdict, view=replace(verdict.view, node=host))
+        return [
+            text_of(verdict, is_terminal=each).removeprefix("LEADER CRITICAL - ") for each in (False, True)
+        ]
+
+    start = "no majority, so no job can start here"
+    assert texts("db is down") == [
+        f"{start}; db is down; {host} at {at}",
+        f"{start}: db is down; start it; ip-10-0-1-1 at 2026-11-25 07:00:00 UTC",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("leaders", "is_terminal", "start"),
+    [
+        ({"default": LONG_NAME.format(1)}, False, f"default: {LONG_NAME.format(1)} leads; 5 of 5"),
+        ({"default": LONG_NAME.format(1)}, True, "ip-10-0-1-1 leads; 5 of 5"),
+        (dict.fromkeys("abc", "x"), True, "a: x leads; b: x leads; c: x leads; 5 of 5"),
+        (dict.fromkeys("abcde", "x"), True, "a: x leads; b: x leads; c: x leads; 2 more elections; 5 of 5"),
+        ({"a": "", "b": "x"}, True, "b: x leads; 5 of 5"),
+    ],
+)
+def test_healthy_line_names_up_to_three_leaders(leaders, is_terminal, start) -> None:
+    """A terminal does not name the only election."""
+    verdict = with_problems()
+    elections = tuple(replace(UNANIMOUS, election=name, leader=leader) for name, leader in leaders.items())
+    verdict = replace(verdict, view=replace(verdict.view, elections=elections))
+    assert text_of(verdict, is_terminal=is_terminal).startswith(f"LEADER OK - {start}")
+
+
+def test_long_reminder_replaces_the_healthy_summary() -> None:
+    """It matters more than the leader's name."""
+    assert text_of(with_problems(reminders="m" * 180)) == f"LEADER OK - {'m' * 180}"

@@ -13,8 +13,8 @@ from leader.base.snapshot import (
     StoppedNodeView,
 )
 from leader.display.decode import read_agent
-from leader.display.nodes import describe_nodes, most_relevant, unlisted_stopped_count
-from tests.unit.display.examples import CLUSTER, UNANIMOUS, detailed, node
+from leader.display.nodes import count_hidden_nodes, describe_nodes, most_relevant, unlisted_stopped_count
+from tests.unit.display.examples import CLUSTER, HEALTHY, UNANIMOUS, detailed, node
 
 THREE = replace(CLUSTER, elections=(UNANIMOUS,))
 NO_CRON = "cron is not running on web-3"
@@ -91,3 +91,57 @@ def test_details_survive_the_json_of_a_verdict():
     """The commands decode them."""
     view = detailed(THREE, replace(STOPPED, faults=(NodeFaultView("web-3", "no-daemon"),)))
     assert read_agent(asdict(view)) == view
+
+
+@pytest.mark.parametrize(
+    ("entry", "faults", "label", "sentence"),
+    [
+        ({"seen_ms_ago": 10_000}, {}, "silent for 10s", "web-3: "),
+        ({"paused": True, "reason": "by root"}, {}, "paused", "web-3 is paused by root"),
+        ({}, {"cron_fault": "no-daemon"}, "no cron", NO_CRON),
+        ({"reason": "crond died on web-3"}, {"cron_fault": "no-daemon"}, "no cron", "crond died on web-3"),
+        ({"reason": "it has been full"}, {"cron_fault": "no-space"}, "disk full", "web-3: it has been full"),
+        ({"roles": {"default": "observer"}, "fit": False, "reason": "busy"}, {}, "unfit", "web-3: busy"),
+    ],
+)
+def test_fault_has_a_label_and_a_sentence_that_names_the_node_once(entry, faults, label, sentence):
+    """The reasons about cron already name it."""
+    third = describe_nodes(with_third_node(entry, faults))[2]
+    assert (third.label()[:2], third.describe()) == ((label, "bold yellow"), sentence)
+
+
+def test_only_this_node_is_bold_and_a_node_without_a_role_is_dim():
+    """With several elections, a leader's label counts them."""
+    observer = replace(HEALTHY.nodes[2], name="web-4", roles={"default": "observer"})
+    view = replace(HEALTHY, nodes=(*HEALTHY.nodes[:2], observer, node("web-5", "candidate")))
+    nodes = describe_nodes(detailed(view, STOPPED))
+    assert [(each.name_cell().style, *each.label()[:2], each.style, each.is_observer) for each in nodes] == [
+        ("", "leads 1", "bold green", "", False),
+        ("bold", "leads 1", "bold green", "", False),
+        ("", "observer", "dim", "", True),
+        ("", "ready", "", "", False),
+        ("dim", "stopped 2h ago", "dim", "dim", False),
+    ]
+
+
+def test_paused_node_stays_paused_without_a_majority():
+    """It knows that without the Redis servers."""
+    view = replace(with_third_node(*FAULTS["paused"]), node="web-3", tolerates=-1)
+    assert describe_nodes(view)[2].describe() == "web-3 is paused by root"
+
+
+@pytest.mark.parametrize(("rows", "order"), [(5, "d e a b c"), (4, "e d c b")])
+def test_leader_and_this_node_move_up_only_if_the_nodes_do_not_fit(rows, order):
+    """So does the node that went silent last. Here b is this node, and c leads."""
+    ages_ms = {"a": 100, "b": 900, "c": 900, "d": 60_000, "e": 20_000}
+    nodes = tuple(replace(node(name, "candidate"), seen_ms_ago=ms) for name, ms in ages_ms.items())
+    view = replace(THREE, node="b", nodes=nodes, elections=(replace(UNANIMOUS, leader="c"),))
+    assert [each.name for each in most_relevant(describe_nodes(view), rows)] == order.split()
+
+
+@pytest.mark.parametrize(("tolerates", "text"), [(0, "2 more, all fine"), (-1, "2 more")])
+def test_hidden_nodes_are_called_fine_only_with_a_majority(tolerates, text):
+    """Without one, their state is unknown."""
+    view = replace(THREE, node="web-1", tolerates=tolerates)
+    nodes = describe_nodes(view)
+    assert count_hidden_nodes(view, nodes, nodes[:1])[:2] == (text, "dim")

@@ -4,10 +4,12 @@ import random
 
 import pytest
 
+from leader.base.snapshot import NodeDetails, NodeFaultView, StoppedNodeView
 from leader.display.formatting import cell
 from leader.display.short_names import ShortNames
 from leader.display.table import format_plain
 from tests.unit.display.examples import AWS_HOSTS as HOSTS
+from tests.unit.display.examples import detailed, three_machines
 
 AWS = ShortNames(HOSTS, [f"{host}:7380/0" for host in HOSTS])
 
@@ -114,3 +116,55 @@ def test_any_names_stay_distinct_within_the_width(seed):
     fitted = {names.node(name, width) for name in nodes}
     assert len(fitted) == len(nodes)
     assert max(map(len, fitted)) <= width
+
+
+@pytest.mark.parametrize(
+    ("nodes", "width", "expected"),
+    [
+        ("abcdefgh", 8, "abcdefgh"),
+        ("abcdefghi", 8, "abcd…ghi"),
+        ("abcdefghi", 0, "…"),
+        ("abcdefgh abcdxefgh", 8, "abcdefgh abcd…fgh"),
+        ("worker-123456", 8, "worker-…"),
+        ("worker-a12345b", 10, "worker-a…b"),
+        ("ip-10-123-worker", 14, "ip-10-…worker"),
+        ("123456789", 4, "…"),
+        ("production-eu-1-worker production-eu-2-worker", 9, "…1-worker …2-worker"),
+        ("production-eu-1-worker production-eu-2-worker", 8, "…1… …2…"),
+        ("app-one-x-long-end app-one-y-long-end database-primary", 8, "…x… …y… data…ary"),
+        ("app-one-x-worker app-one-y-worker app-two-z-server", 12, "…one-x…orker …one-y…orker …two-z…erver"),
+        ("aaaaaaxaaaaaa aaaaaayaaaaaa", 8, "aaa…aa#1 aaa…aa#2"),
+        ("aaaaaaxaaaaaa aaaaaayaaaaaa", 2, "#1 #2"),
+    ],
+)
+def test_long_name_loses_its_middle_but_no_part_of_a_number(nodes, width, expected):
+    """Names that would then be equal show their difference, and otherwise get numbers."""
+    names = ShortNames(nodes.split())
+    assert [names.node(name, width) for name in nodes.split()] == expected.split()
+
+
+def test_unknown_server_and_a_socket_keep_their_names():
+    """A socket's path may end like an address."""
+    names = ShortNames((), ["/run/a:1/0", "/run/b:1/0"])
+    assert [names.server(name) for name in ("/run/a:1/0", "other:1/0")] == ["/run/a:1/0", "other:1/0"]
+
+
+def test_domain_stays_if_one_server_has_none():
+    """Without the shared end, that name would be empty."""
+    names = ShortNames((), ["a.example.com:1/0", "example.com:1/0"])
+    assert names.server("a.example.com:1/0") == "a.example.com"
+
+
+def test_all_nodes_that_a_status_mentions_are_told_apart():
+    """A registered node, a stopped one and a rival each have a namesake in another domain."""
+    view = three_machines(["a.eu.example.com", "b.eu.example.com", "c.eu.example.com"])
+    stopped, rival = StoppedNodeView("a.us.example.com", 0), NodeFaultView("x", rivals=("b.us.example.com",))
+    names = ShortNames.of(detailed(view, NodeDetails((rival,), (stopped,))), ["c.us.example.com"])
+    assert [names.node(node.name) for node in view.nodes] == ["a.eu", "b.eu", "c.eu"]
+
+
+def test_cell_keeps_its_own_piped_text_and_shows_a_dash_for_no_node():
+    """A cell without a name stays as it is."""
+    assert AWS.in_cell(cell(HOSTS[0])._replace(piped_text="own")) == ("ip-10-0-1-23", "", "own", (), "")
+    assert AWS.in_cell(cell("no name")) == cell("no name")
+    assert AWS.node_cell("").text == "-"
