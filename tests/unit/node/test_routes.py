@@ -5,9 +5,11 @@ from typing import Any
 
 import pytest
 
+from leader.base.snapshot import NodePauseView
 from leader.election.rules.drains import DrainPhase
 from leader.http_server.http import HttpRequest, HttpResponse
 from leader.http_server.peers import PeerCredentials
+from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.running_work import RunningJobsSummary
 from leader.node.step_down import StepDownRequest
 from tests.unit.api.fakes import FakeSource, respond
@@ -111,3 +113,48 @@ async def test_work_route_lists_running_jobs_and_drain_rejects_new_guards() -> N
     assert (await ask(source, path, method="GET"))[1]["running"] == said
     source.operator.drain_phase = DrainPhase.WAITING_FOR_JOBS
     assert (await ask(source, "/v1/elections/default/guard", method="GET"))[0] == 503
+
+
+@pytest.mark.parametrize("warning", ["", "web-2 has no cron"])
+async def test_step_down_response_has_a_warning_only_if_there_is_one(warning: str) -> None:
+    """An empty successor is not left out."""
+    source = FakeSource()
+
+    async def step_down(*_: object) -> HandoverResult:
+        return HandoverResult("default", "web-1", 1, "", warning)
+
+    source.operator.step_down = step_down
+    _, result = await ask(source, STEP_DOWN)
+    assert (result["successor"], result.get("warning")) == ("", warning or None)
+
+
+@pytest.mark.parametrize(
+    ("options", "command", "keywords"),
+    [
+        ({}, "drain_and_pause", {"restarts_timeout": False}),
+        ({"restart_timeout": True}, "drain_and_pause", {"restarts_timeout": True}),
+        ({"before_exit": True}, "pause_before_exit", {}),
+    ],
+)
+async def test_drain_and_pause_runs_the_requested_command(options, command, keywords) -> None:
+    """Only that command exists here, so any other would fail the request."""
+    source, calls = FakeSource(), []
+
+    async def pause(_requests: object, reason: str, *_: object, **given: bool) -> NodePauseResult:
+        calls.append(given)
+        return NodePauseResult(NodePauseView(reason, "root", "", None), "")
+
+    setattr(source.operator, command, pause)
+    status, result = await ask(source, "/v1/drain-and-pause", {"reason": "reboot", **options})
+    assert (status, result["reason"], calls) == (200, "reboot", [keywords])
+
+
+async def test_forget_responds_once_the_node_is_forgotten() -> None:
+    """The name is taken from the path."""
+    source, forgotten = FakeSource(), []
+
+    async def forget(node: str, _peer: PeerCredentials) -> None:
+        forgotten.append(node)
+
+    source.operator.forget = forget
+    assert (await ask(source, "/v1/nodes/web-2/forget"), forgotten) == ((200, {"forgotten": True}), ["web-2"])
