@@ -1,4 +1,4 @@
-"""What a guard logs, with a fake agent and real commands."""
+"""What a guard logs, with real commands and a fake agent."""
 
 import errno
 import os

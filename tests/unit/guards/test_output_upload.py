@@ -197,6 +197,13 @@ def test_upload_without_streams_announces_that_at_once_and_posts_each_message_on
     assert sent == [(1, b"", None), (2, b"note\n", None), (4, b"", "run")]
 
 
+def test_silent_command_causes_no_request_before_its_end(simulation):
+    """Most jobs print nothing."""
+    simulation.end_s = 3
+    simulation.run(b"")
+    assert [(request.at_s, request.end) for request in simulation.requests] == [(3, "run")]
+
+
 def test_upload_begins_after_that_of_the_previous_attempt(monkeypatch):
     """It then closes its sockets."""
     events = []
