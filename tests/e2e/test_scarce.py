@@ -68,7 +68,7 @@ def test_file_descriptor_shortage_gives_one_line_error(leader: Node, name: str) 
 
 
 @pytest.mark.needs("root")
-@pytest.mark.parametrize("name", ["run", "once", pytest.param("fence", marks=pytest.mark.needs("pidfd"))])
+@pytest.mark.parametrize("name", ["run", "once", "fence"])
 def test_process_shortage_exits_75_without_starting_command(leader: Node, name: str) -> None:
     """75 tells the caller to retry later."""
     assert reports_shortage(run_with_limit(leader, name, "RLIMIT_NPROC", 0), name)

@@ -1,4 +1,4 @@
-"""A Python that was built with old system headers, such as conda-forge's 3.11.0, lacks some Linux names."""
+"""A Python that was built with old system headers, as conda-forge's are, lacks some Linux names."""
 
 import subprocess
 import sys
@@ -9,6 +9,7 @@ from tests.support.node import PROJECT
 REMOVE_NAMES = """
 import fcntl, os, socket
 vars(os).pop("O_PATH", None)
+vars(os).pop("pidfd_open", None)
 vars(fcntl).pop("F_OFD_GETLK", None)
 vars(fcntl).pop("F_OFD_SETLK", None)
 vars(socket).pop("TCP_USER_TIMEOUT", None)
@@ -45,4 +46,24 @@ from leader.http_server.binding import KEEPALIVE_TIMEOUT_S, enable_keepalive
 with socket.socket() as listening:
     enable_keepalive(listening)
     assert listening.getsockopt(socket.IPPROTO_TCP, 18) == KEEPALIVE_TIMEOUT_S * 1000
+""")
+
+
+def test_exit_of_a_process_is_seen_without_pidfd_open() -> None:
+    """The run of an `is-leader` line would otherwise end at once."""
+    run_without_names("""
+import select, subprocess
+from leader.base.pidfd import pidfd_open
+child = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+descriptor = pidfd_open(child.pid)
+assert not os.get_inheritable(descriptor)
+assert select.select([descriptor], [], [], 0)[0] == []
+child.communicate()
+assert select.select([descriptor], [], [], 0)[0] == [descriptor]
+try:
+    pidfd_open(child.pid)
+except ProcessLookupError:
+    pass
+else:
+    raise SystemExit("a process that is gone was opened")
 """)

@@ -334,7 +334,6 @@ def test_lock_timeout_alarm_does_not_kill_command(file: Path, timeout: str) -> N
     assert (waiting.returncode, output, errors) == (0, "0.0\n", "")
 
 
-@pytest.mark.needs("pidfd")
 def test_lock_is_held_when_command_closes_inherited_descriptors(file: Path) -> None:
     """ssh, sudo and daemons do this. Only the command's exit frees the lock, not a group signal."""
     script = "import os; os.closerange(3, 1000); print('began', flush=True); input()"

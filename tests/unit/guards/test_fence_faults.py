@@ -241,24 +241,21 @@ def test_lock_survives_an_exec_on_a_high_descriptor_if_the_limit_allows(file, lo
         assert token_file.descriptor == before if has_low_limit else token_file.descriptor >= 64
 
 
-@pytest.mark.parametrize("lack", ["Python", "kernel"])
-def test_no_lock_holder_is_started_without_pidfd(file, system, lack) -> None:
+def test_no_lock_holder_is_started_without_pidfd(file, system, monkeypatch) -> None:
     """The command's own descriptor must do."""
     forks = []
-    system.fork, system.pidfd_open = lambda: forks.append(1), failing(errno.ENOSYS)
-    if lack == "Python":
-        del system.pidfd_open
+    system.fork = lambda: forks.append(1)
+    monkeypatch.setattr(fence, "pidfd_open", failing(errno.ENOSYS))
     with locked(file) as token_file:
         fence.start_lock_holder(token_file)
     assert forks == []
 
 
 @pytest.mark.parametrize("lack", ["descriptors", "processes"])
-def test_lack_of_resources_for_the_lock_holder_is_an_error(file, system, lack) -> None:
+def test_lack_of_resources_for_the_lock_holder_is_an_error(file, system, monkeypatch, lack) -> None:
     """The first child exits with 1 if it cannot fork the holder."""
-    system.pidfd_open = (
-        failing(errno.EMFILE) if lack == "descriptors" else lambda _: os.open(file, os.O_RDONLY)
-    )
+    pidfd_open = failing(errno.EMFILE) if lack == "descriptors" else lambda _: os.open(file, os.O_RDONLY)
+    monkeypatch.setattr(fence, "pidfd_open", pidfd_open)
     system.fork, system.waitpid = lambda: 5_000_000, lambda pid, _: (pid, 1 << 8)
     with (
         locked(file) as token_file,

@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from leader.api.lease_policy import REASON_NOT_LEADER, REASON_TIME_LIMIT
+from leader.base.libc import call_libc
 from leader.guards import crontab_shell, retries
 from tests.unit.guards.scripted_guard import (
     NO_RESPONSE,
@@ -252,6 +253,6 @@ def test_input_that_cannot_be_read_again_prevents_the_retry(guard, monkeypatch, 
         if kind != "open pipe":
             writer.close()
         if "memfd_create" in kind:
-            monkeypatch.delattr(os, "memfd_create")
+            monkeypatch.setattr(retries, "call_libc", lambda *_: call_libc("no_such_function"))
         assert read_inputs(guard, reading) == [b"line\n"]
     assert denial_reason(guard).startswith("its input cannot be read again")
