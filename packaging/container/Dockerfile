@@ -1,5 +1,5 @@
 # The agent in a container. From the project's folder: docker build -f packaging/container/Dockerfile -t leader .
-FROM python:3.13-slim AS build
+FROM python:3.15-slim AS build
 COPY . /src
 RUN python -m venv /opt/build \
     && /opt/build/bin/pip install --no-cache-dir --require-hashes -r /src/packaging/lock/build.txt \
@@ -8,7 +8,7 @@ RUN python -m venv /opt/leader \
     && /opt/leader/bin/pip install --no-cache-dir --no-deps --require-hashes -r /src/packaging/lock/runtime.txt \
     && /opt/leader/bin/pip install --no-cache-dir --no-index /src/dist/leader-*.whl
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 # Volumes inherit the owner of these directories. The state in them lets a restarted agent resume its lease.
 RUN useradd --system --uid 900 --user-group --home-dir /var/lib/leader --shell /usr/sbin/nologin leader \
     && install --directory --owner=leader --group=leader /run/leader /var/lib/leader

@@ -54,8 +54,7 @@ repetitions, or the time for which a row was observed.
   they share one control group, as in a container. Both nodes' jobs run on the same two cores.
 - The four kinds of stress run together for 15 minutes, each at leases of 1, 2, 5 and 10 s. Their 48 agents
   and 48 servers compete for the same cores, so the shortest lease depends on the machine.
-- Most commands load typer, of which the packages contain an older version than pip installs. The guards
-  do not load it.
+- Most commands load typer, and with it pydantic. The guards do not.
 {notes}
 """
 
