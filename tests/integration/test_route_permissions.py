@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.jobs.history.routes import ACTIONS
+from leader.jobs.history.routes import ACTIONS, ALL_JOBS_ACTIONS
 from leader.model.gap import LINE_NONCE_PREFIX
 from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
 from tests.support.agents import PROJECT, Cluster, Node
@@ -37,11 +37,12 @@ VALID_CALL = {"nonce": "first", "wait_ms": 0}
 def post_routes() -> set[str]:
     """Return the path of each POST route in the source, so that a new route is tested too."""
     source = "".join(path.read_text() for path in (PROJECT / "leader").rglob("*.py"))
-    patterns = re.findall(r'routes\.post\(\s*"([^"]+)"', source)
+    patterns = re.findall(r'routes\.post\(\s*f?"([^"]+)"', source)
     assert len(patterns) == source.count("routes.post(")
     paths = {
-        path.replace("{job+}", "{job}").format(job="report", election="default", node="b")
+        path.replace("{job+}", "{job}").format(job="report", election="default", node="b", name=name)
         for path in patterns
+        for name in ALL_JOBS_ACTIONS
     }
     return {path + action for path in paths for action in (ACTIONS if path.endswith("/") else [""])}
 

@@ -1,5 +1,6 @@
 """A node with another cluster name, database or list of servers does not lead beside its former cluster."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -273,7 +274,7 @@ def test_node_that_was_off_during_a_change_of_all_servers_can_lead(cluster):
     for settings in replace(new, generation=2, previous=cluster.settings), new:
         move(a, settings)
         cluster.wait(minutes=1)
-    assert '"former_cluster": null' in (a.state / "origin.json").read_text()
+    assert json.loads((a.state / "origin.json").read_text())["former_cluster"] is None
     b.configure(new)
     b.boot()
     cluster.wait(minutes=1)
@@ -291,6 +292,6 @@ def test_node_without_a_usable_origin_file_is_an_ordinary_one(cluster, content):
         path.unlink() if content is None else path.write_text(content)
         machine.start_agent()
         cluster.wait(seconds=15)
-        assert f'"node": "{machine}"' in path.read_text()
+        assert json.loads(path.read_text())["node"] == str(machine)
     assert len(starts_within(cluster, 2)) == 2
     assert machine.problems() == []
