@@ -43,9 +43,14 @@ def program(runtime: str, call: str, body: str) -> str:
         return f"{patch}with client.{call} as block:\n    wait_for_test()\n{indent(body, '    ')}"
     return f"""
 async def main():
-    async with async_client.{call} as block:
-        await asyncio.to_thread(wait_for_test)
-{indent(body, " " * 8)}
+    parent = os.getpid()
+    try:
+        async with async_client.{call} as block:
+            await asyncio.to_thread(wait_for_test)
+{indent(body, " " * 12)}
+    finally:
+        if os.getpid() != parent:
+            os._exit(0)  # on Python 3.15, a forked child that returns to the event loop hangs
 
 asyncio.run(main())
 """

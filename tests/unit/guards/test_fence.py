@@ -428,11 +428,13 @@ def test_fence_imports_no_slow_modules(file: Path) -> None:
     done = run_with_term([sys.executable, "-S", "-c", code], 1)
     assert done.code == 0, done.stderr
     loaded = set(done.output.splitlines())
-    assert {name for name in loaded if name.partition(".")[0] == "leader"} == {
+    optional = {"leader.base.libc"}  # if Python lacks `os.pidfd_open`
+    assert {name for name in loaded - optional if name.partition(".")[0] == "leader"} == {
         "leader",
         "leader.__main__",
         "leader.base",
         "leader.base.durations",
+        "leader.base.pidfd",
         "leader.errors",
         "leader.guards",
         "leader.guards.fence",
