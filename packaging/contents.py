@@ -118,7 +118,7 @@ def copy(file: Path, folder: Path, name: str = "") -> None:
 
 def write_compressed(path: Path, text: str) -> None:
     """Write a reproducible gzip file."""
-    path.write_bytes(gzip.compress(text.encode(), mtime=0))
+    path.write_bytes(gzip.compress(text.encode(), compresslevel=9, mtime=0))  # the level that Debian asks for
 
 
 def copyright_of(packages: Path) -> str:

@@ -30,7 +30,9 @@ def build(kind: str, directory: Path, *options: str) -> Path:
     return Path(done.stdout.strip().splitlines()[-1])
 
 
-def download_locked_wheels(directory: Path, python_version: str | None = None) -> None:
+def download_locked_wheels(
+    directory: Path, python_version: str | None = None, source: Path = PROJECT
+) -> None:
     """Download the locked wheels, since test machines have no package index.
 
     They are for the system's Python, unless `python_version` is given.
@@ -38,4 +40,4 @@ def download_locked_wheels(directory: Path, python_version: str | None = None) -
     locks = [f"--requirement=packaging/lock/{name}.txt" for name in ("build", "runtime")]
     pip = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3"]
     target = [f"--python-version={python_version}"] if python_version else []
-    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *target, *locks])
+    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *target, *locks], source)

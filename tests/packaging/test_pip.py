@@ -11,6 +11,7 @@ import pytest
 from leader import __version__
 from tests.e2e.installed import run
 from tests.e2e.released import PREVIOUS_VERSION, extract_release
+from tests.packaging.built import download_locked_wheels
 from tests.packaging.installed import INSTALLER, lead, start_servers, term, wait_until_leader
 from tests.packaging.late_run import assert_missed_run_starts_late
 from tests.packaging.machine import SHARED, Machine, machine
@@ -148,7 +149,7 @@ def test_agent_restarts_from_a_new_environment_unless_its_configuration_is_inval
 def test_upgrade_from_the_previous_release_replaces_its_files_and_keeps_the_term(node):
     """Every unit and crontab has changed since."""
     (node.shared / "old").mkdir()
-    extract_release(node.shared / "old")
+    download_locked_wheels(node.shared / "wheels", source=extract_release(node.shared / "old"))
     run_in_source(node, f"cd ../old/source\n{INSTALL_ALONE}")
     start_servers(node)
     lead(node)
