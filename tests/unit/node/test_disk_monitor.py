@@ -7,6 +7,7 @@ import pytest
 
 from leader.base import clock
 from leader.base.durations import MINUTE_NS
+from leader.base.logs import log
 from leader.node.disk_monitor import StateDiskMonitor, describe_disk_fault
 
 BLOCKS_PER_MIB = 256
@@ -51,3 +52,15 @@ def test_node_recovers_ten_minutes_after_the_last_fault(monkeypatch):
         states.append(monitor.was_recently_full())
     assert states == [False, True, True, True, True, False]
     assert changes == ["is full", ""]
+
+
+def test_fault_is_logged_as_a_warning_and_its_end_as_information(caplog):
+    """A repeated sample logs nothing."""
+    caplog.set_level("INFO", log.name)
+    monitor = StateDiskMonitor(Path("/state"))
+    for fault in ("is full", "is full", ""):
+        monitor._record(fault)
+    assert [(record.levelname, record.getMessage()) for record in caplog.records] == [
+        ("WARNING", "the disk of /state is full"),
+        ("INFO", "the disk of /state has room again"),
+    ]

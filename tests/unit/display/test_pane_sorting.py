@@ -1,0 +1,19 @@
+"""The values by which the panes of `leader top` are sorted."""
+
+from dataclasses import replace
+
+from leader.display.short_names import ShortNames
+from leader.display.top.panes import NODES, PANES, DashboardPaneData, filter_and_sort
+from tests.unit.display.examples import node
+from tests.unit.display.test_cluster_summary import with_nodes
+
+
+def test_nodes_are_sorted_by_their_load_as_a_number() -> None:
+    """A node that reports none comes before an idle one."""
+    vitals = node("a", "candidate").vitals
+    loads = [{"vitals": replace(vitals, load_per_cpu=load)} for load in (10, 0, 9)]
+    view, pane = with_nodes(*loads, {"vitals": None}), PANES[NODES]
+    column = [each.title for each in pane.columns].index("LOAD")
+    rows = pane.rows(DashboardPaneData(view, ShortNames.of(view), [], {}, 0))
+    ordered = filter_and_sort(rows, "", column, reverse=False)
+    assert [row.cells[column].text for row in ordered.values()] == ["-", "0.00", "9.00", "10.00"]
