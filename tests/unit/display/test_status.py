@@ -128,3 +128,10 @@ def test_election_details_omit_takeover_on_observer() -> None:
     """An observer never takes over."""
     assert "take over" not in election_text(REPORTS)
     assert election_text(REPORTS).startswith("election reports: nobody leads\n")
+
+
+def test_candidate_table_gives_no_obstacle_for_an_unfit_node_that_still_leads() -> None:
+    """Of a leader's remarks, only a fault of its cron is shown there."""
+    leader = replace(node("web-1", "holder"), fit=False, reason="load 9.0 per CPU")
+    text = election_text(DEFAULT, replace(CLUSTER, nodes=(leader,)))
+    assert row(text[text.index("RANK") :], "1")[-2:] == ["leads", "-"]
