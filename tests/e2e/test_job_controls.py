@@ -21,8 +21,8 @@ from tests.support.example_jobs import install_crontab
 from tests.support.gated_jobs import GatedJob, final_state
 from tests.support.inventories import inventory_of
 from tests.support.job_api import status_of
-from tests.support.node import PROJECT
 from tests.support.polling import WAIT_TIMEOUT_S, always, until
+from tests.support.sources import copy_source
 
 pytestmark = [pytest.mark.xdist_group("job-controls"), pytest.mark.needs("root", "flock")]
 ELECTIONS = {"a": "default", "b": "reports"}
@@ -135,7 +135,7 @@ def test_signal_during_a_wait_interrupts_the_run_and_frees_its_place(node, job, 
 
 def test_guard_stores_output_although_its_code_was_removed_during_a_wait(tmp_path: Path) -> None:
     """An upgrade may move any module, so the guard loads the relay before it waits for a lock."""
-    shutil.copytree(PROJECT / "leader", tmp_path / "leader")
+    copy_source("leader", tmp_path)
     with unstarted_cluster("a") as cluster:
         node = cluster.nodes["a"]
         node.configure(replace(node.settings, more="[jobs]\nkeep_output = true"))

@@ -1,13 +1,12 @@
 """`make mutate` on a small project, whose only good test runs its code in another process."""
 
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.support.node import PROJECT
+from tests.support.sources import copy_source
 
 pytestmark = pytest.mark.needs("root", "unshare", "prlimit", "git", "make")
 
@@ -53,7 +52,7 @@ FILES = {
 @pytest.fixture
 def project(tmp_path: Path) -> Path:
     """Create the project, with one commit and one uncommitted function."""
-    shutil.copytree(PROJECT / "tests/mutation", tmp_path / "tests/mutation")
+    copy_source("tests/mutation", tmp_path)
     (tmp_path / "leader").mkdir()
     for name, text in FILES.items():
         (tmp_path / name).write_text(text)

@@ -4,12 +4,12 @@ Each is applied to a copy of the package. A real guard then reports a run to the
 """
 
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 from tests.support.node import PROJECT
+from tests.support.sources import copy_source
 
 GUARD = """
 import os, sys
@@ -48,7 +48,7 @@ def apply_recipe(heading: str, package: Path) -> None:
 
 def run_with_recipe(directory: Path, heading: str, query: str) -> str:
     """Run a crontab line with the changed package, and return the value of `query` in the agent."""
-    apply_recipe(heading, shutil.copytree(PROJECT / "leader", directory / "leader"))
+    apply_recipe(heading, copy_source("leader", directory))
     (directory / "tests").symlink_to(PROJECT / "tests")
     command = [sys.executable, "-c", AGENT.format(guard=GUARD, query=query)]
     return subprocess.check_output(command, cwd=directory, text=True).strip()

@@ -1,7 +1,6 @@
 """The contributor guide's example of a new kind of problem works as written."""
 
 import re
-import shutil
 import subprocess
 import sys
 import textwrap
@@ -33,7 +32,7 @@ def test_declaration_and_rule_give_an_alert_and_a_recovery(tmp_path):
     """A copy of the package gets the two changes."""
     section = (PROJECT / "leader/CONTRIBUTING.md").read_text().partition("### A new kind of problem")[2]
     declaration, rule = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
-    problems = shutil.copytree(PROJECT / "leader", tmp_path / "leader") / "problems"
+    problems = copy_source("leader", tmp_path) / "problems"
     (tmp_path / "tests").symlink_to(PROJECT / "tests")
     insert_before(problems / "kinds.py", "    PAUSED = ", textwrap.indent(declaration, "    "))
     insert_before(problems / "node_problems.py", "RULES = ", rule)
