@@ -6,6 +6,8 @@ import sys
 import textwrap
 from pathlib import Path
 
+from tests.support.sources import copy_source
+
 PROJECT = Path(__file__).parents[3]
 STORY = """
 from leader.alerts.records import CURRENT_ALERT_SCHEMA as schema
