@@ -11,8 +11,10 @@ import pytest
 
 from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import LeadershipHistoryView
+from leader.display.table import EMPTY_VALUE, StyledText
 from leader.display.top.app import OFFLINE_MESSAGE, TopApp
 from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
+from leader.display.top.widgets import LiveTable
 from leader.model.job_status import LateRunForecast
 from tests.support.polling import eventually
 from tests.unit.display.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, PAUSED, node
@@ -34,6 +36,13 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
     file = SNAPSHOTS / f"top-{size[0]}x{size[1]}.txt"
     rewrites = bool(os.environ.get("LEADER_TEST_REWRITE"))
 
+    def current_screen() -> str:
+        # A column keeps the width of a row that an earlier frame showed, and a busy machine skips frames.
+        for table in pilot.app.query(LiveTable):
+            table._widest, table._min_name_width = [("", StyledText(EMPTY_VALUE))] * len(table._widest), 1
+            table.draw(dimmed=table.dimmed)
+        return screen(pilot)
+
     async def capture() -> None:
         await pilot.pause()
         if not rewrites:
@@ -41,9 +50,9 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
             start = len(screens) * (size[1] + 1)
             expected = "".join(file.read_text().splitlines(keepends=True)[start : start + size[1]])
             with suppress(AssertionError):  # the comparison below shows the difference
-                await eventually(lambda: screen(pilot) == expected)
-            assert screen(pilot) == expected
-        screens.append(screen(pilot))
+                await eventually(lambda: current_screen() == expected)
+            assert current_screen() == expected
+        screens.append(current_screen())
 
     async with top(agent, size) as pilot:
         await eventually(lambda: pilot.app.state.history == agent.past)
