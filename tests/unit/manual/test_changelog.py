@@ -1,0 +1,10 @@
+"""The changelog is short enough to read before an upgrade."""
+
+from tests.support.node import PROJECT
+
+MAX_WORDS = 1500
+
+
+def test_changelog_stays_within_its_word_limit() -> None:
+    """Each version says what it added and what its user must still do. Fixed bugs belong in commits."""
+    assert len((PROJECT / "CHANGELOG.md").read_text().split()) <= MAX_WORDS
