@@ -17,7 +17,7 @@ DOCUMENTS = ("ARCHITECTURE.md", "CONTRIBUTING.md", "DESIGN.md", "SECURITY.md")
 CODE_BLOCK = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 SOURCE_PATH = re.compile(r"(?!build/)[\w.]+/[\w./*-]*|[\w*]+\.(py|lua|pml|md)")
 DATA_FILE = re.compile(r"[\w-]+\.(json|jsonl|log|db|tsv)")
-PLACEHOLDERS = {"LEADER_TEAM", "manual/NAME.md", "_ms", "_ns"}
+PLACEHOLDERS = {"LEADER_TEAM", "manual/chapters/NAME.md.in", "_ms", "_ns"}
 
 
 def citations(document: str) -> set[str]:
