@@ -29,7 +29,7 @@ UNIT_SUFFIXES = (".service", ".socket")
 SHADOW_SETTING = "InaccessiblePaths=-/etc/shadow -/etc/gshadow\n"
 ZSH_DIRECTORIES = {"deb": "vendor-completions", "rpm": "site-functions"}
 GUIDE = (
-    *("README.md", "leader/*.md", "leader/manual/**/*.md", "leader/manual/pictures/*.svg"),
+    *("README.md", "CHANGELOG.md", "leader/**/*.md", "leader/manual/pictures/*.svg"),
     *("leader/manual/schemas/*.json", "examples/**/*", "packaging/systemd/**/*"),
     *("tests/benchmarks/*.md", "tests/benchmarks/results.svg"),
 )
@@ -75,8 +75,6 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
         write_compressed(documents / "changelog.gz", (PROJECT / "CHANGELOG.md").read_text())
         write_compressed(documents / "changelog.Debian.gz", debian_changelog())
         copy(PACKAGING / "package/deb/lintian-overrides", root / "usr/share/lintian/overrides", "leader")
-    else:
-        copy(PROJECT / "CHANGELOG.md", documents)
 
 
 def adapt_scanner_to_selinux(unit: Path) -> None:

@@ -73,6 +73,7 @@ _SERVER = (ProblemKind.SERVER_DOWN,)
 _CRON = ProblemKind.CRON_DOWN, ProblemKind.COMMAND_MISSING
 _LOST_NODES = ProblemKind.SERVER_DOWN, ProblemKind.NO_SPARE, ProblemKind.NO_LEADER
 # A dead machine causes these in turn, so the agent and the doctor may each see another one.
+INCIDENT_CODES = ("agent-frozen", "agent-suspended", "agent-clock-jumped")
 _NO_CONNECTION = RedisProblemKind.REFUSED, *SILENT_KINDS
 RESTATEMENTS = {
     **{f"instance-{kind}": Restatement(_SERVER, _same_server_fault) for kind in RedisProblemKind},
@@ -95,10 +96,7 @@ RESTATEMENTS = {
     "agent-leaderless": Restatement((ProblemKind.NO_LEADER,), _same_election),
     "agent-paused": Restatement((ProblemKind.PAUSED,), _always),
     "agent-unfit": Restatement((ProblemKind.UNFIT,), _always),
-    **{
-        f"agent-{kind}": Restatement((ProblemKind.INCIDENT,), _always)
-        for kind in ("frozen", "suspended", "clock-jumped")
-    },
+    **dict.fromkeys(INCIDENT_CODES, Restatement((ProblemKind.INCIDENT,), _always)),
     "crontab-inventory-incomplete": Restatement((ProblemKind.SCAN_INCOMPLETE,), _same_node),
     "safeguard-off": Restatement((), _same_safeguard),
     "safeguard-weakened": Restatement((), _same_text),

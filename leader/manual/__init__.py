@@ -1,8 +1,7 @@
-"""Man pages, generated from the command declarations, and the scripts for shell completion.
+"""The reference and the man pages, generated from the command declarations, and the completion scripts.
 
-Run `python -m leader.manual man DIRECTORY` or `python -m leader.manual completions DIRECTORY`. A page
-consists of the command's help and its chapter in this directory, if any. Chapters are Markdown, so that they
-are also readable in the source tree.
+Run `python -m leader.manual man DIRECTORY`, or `reference` or `completions` instead of `man`. A command's
+page consists of its help and its chapter in `chapters/`. The manual's other pages are written in `guide/`.
 
 Read `tree.py` first, which collects the declarations, then `pages.py`.
 """

@@ -10,9 +10,8 @@ TEMPLATE = """\
 # Benchmarks
 
 `make bench` takes about 150 minutes and writes this page. It needs root, and the Debian packages etcd-server,
-etcd-client, nftables and apache2-utils. All figures are in `data/`. The guide counts
-[missed and repeated runs](../../leader/manual/guide/measurements.md), and
-[FAULT_RUNS.md](FAULT_RUNS.md) has the longer runs under faults. Unless a row says otherwise, times are
+etcd-client, nftables and apache2-utils. All figures are in `data/`. [FAULT_RUNS.md](FAULT_RUNS.md) counts
+the runs that are missed or repeated under faults. Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core. A sample size is a count of
 repetitions, or the time for which a row was observed.
 

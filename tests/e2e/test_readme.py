@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.cli.main import COMMANDS
+from leader.manual.tree import read_tree
 from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
 from tests.support.node import PROJECT
@@ -21,7 +22,7 @@ LAUNCHER_LINES = "* * * * *  root  leader job catch-up\n", "* * * * *  leader jo
 CONTAINER_CRONTABS = [
     block.text
     for block in blocks_of(GUIDE / "containers.md")
-    if block.language == "crontab" and block.section != "Using the host's agent"
+    if block.language == "crontab" and "Using the host's agent" not in block.headings
 ]
 """The crontabs for `leader cron`."""
 QUORUM = (
@@ -41,6 +42,19 @@ def commands(text: str) -> set[str]:
 def test_every_documented_command_exists() -> None:
     """This covers the README and the guide."""
     assert commands(MANUAL) <= set(COMMANDS)
+
+
+def test_every_documented_option_belongs_to_its_command() -> None:
+    """This also covers the commands that no test runs, in the text and in the blocks."""
+    known = {
+        " ".join(command.path): {name for option in command.options for name in option.names}
+        for outer in read_tree().commands
+        for command in outer.commands or (outer,)
+    }
+    calls = re.findall(rf"\b({'|'.join(known)})((?: +(?!-- )[\w./@{{}}=:,-]+)+)", MANUAL)
+    used = {(command, word) for command, rest in calls for word in rest.split() if word.startswith("--")}
+    assert ("leader quorum", "--forget") in used
+    assert {(command, option) for command, option in used if option not in known[command]} == set()
 
 
 def completed(text: str) -> str:
@@ -110,7 +124,7 @@ def test_crontab_for_a_container_passes_its_check(block: str) -> None:
 )
 def test_every_crontab_line_has_five_fields_and_a_guard(block: str) -> None:
     """A line copied into a crontab is one that cron takes; the shell guards all lines below it."""
-    guard = r"(?:\[ .* \] && )?leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"
+    guard = r"(?:\[ .* \] && |cd \S+ && |LEADER_JOB=\S+ )?leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"
     first, _, rest = block.partition("\n")
     if first == "SHELL=/usr/bin/leader-once":
         guard, block = r"\S", re.sub(r"(?m)^[A-Z_]+=.*\n", "", rest)
@@ -121,3 +135,14 @@ def test_every_crontab_line_has_five_fields_and_a_guard(block: str) -> None:
 def test_no_crontab_hides_a_failure_behind_a_pipe(block: str) -> None:
     """A copied example must report its job's exit code."""
     assert all("set -o pipefail;" in line for line in block.splitlines() if " | " in line)
+
+
+@pytest.mark.parametrize("block", [block for block in blocks("crontab") if "leader is-leader" in block])
+def test_every_documented_is_leader_line_claims_its_runs(block: str) -> None:
+    """The doctor would report one that only asks. So would it for the form that silences the guard."""
+    (silenced,) = re.findall(r"`(leader is-leader 2>\S+) && JOB`", MANUAL)
+    crontab = block + block.replace("leader is-leader", silenced).replace("LEADER_JOB=", "LEADER_JOB=quiet-")
+    crontab += "0 0 * * *  sleep 1; leader is-leader && true\n"
+    command = [sys.executable, "-m", "leader", "doctor", "--offline", "--json", "--crontab", "-"]
+    done = subprocess.run(command, input=crontab, capture_output=True, text=True, check=False)
+    assert done.stdout.count('"crontab-only-asks"') == 1, done.stdout + done.stderr

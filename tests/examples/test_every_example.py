@@ -31,7 +31,7 @@ def test_path_scan_finds_string_literals_and_joined_paths() -> None:
 def test_index_links_every_example_directory() -> None:
     """`examples/README.md` omits none."""
     linked = set(re.findall(r"\]\((\w+)", INDEX.read_text()))
-    assert linked == {path.partition("/")[0] for path in all_examples()}
+    assert linked == {path.name for path in INDEX.parent.glob("[a-z]*/")}
 
 
 @pytest.mark.parametrize("path", SCRIPTS)

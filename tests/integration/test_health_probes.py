@@ -54,7 +54,9 @@ def test_leader_and_follower_differ_only_in_is_leader(cluster):
 def test_paused_node_is_live_and_ready(cluster):
     """It was the leader."""
     assert cluster.nodes["a"].run("pause").code == 0
-    assert_documented_answers(cluster.nodes["a"], "a paused or [moved](maintenance.md#a-moved-node) node")
+    assert_documented_answers(
+        cluster.nodes["a"], "a paused or [moved](troubleshooting.md#a-node-is-rejected-or-stands-aside) node"
+    )
 
 
 def test_failing_job_only_makes_plain_health_warn(cluster):

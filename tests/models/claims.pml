@@ -1,7 +1,7 @@
 /* The claims of one scheduled run, on schedule and late: rule R11 of leader/DESIGN.md, with three servers.
  *
  * Properties:
- * 1. The run starts at most once. The only exception is the one in leader/manual/guide/rare-cases.md: two
+ * 1. The run starts at most once. The only exception is in "Rare cases" of leader/DESIGN.md: two
  *    scheduled calls may both start it if a server loses its data while they wait.
  * 2. A call that begins during an outage stores no claim until a server returns, so it cannot block the run.
  *    In an outage, only a minority of the servers shows the holder.

@@ -9,7 +9,8 @@ from tests.support.node import PROJECT
 from tests.support.pages import blocks
 from tests.support.polling import until
 
-INSTALL, INSTALL_WITH_PIPX, INSTALL_WITH_UV, UPGRADE = blocks("sh", "With pip")
+INSTALL, INSTALL_WITH_PIPX, INSTALL_WITH_UV = blocks("sh", "With pip")
+(UPGRADE,) = blocks("sh", "Upgrading")
 CREATE_ENVIRONMENT = "\n".join(INSTALL.splitlines()[:2])
 INSTALL_SERVICE = "/opt/leader/bin/leader setup --install-service"
 SOURCE = f"{SHARED}/source"

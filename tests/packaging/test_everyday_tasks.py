@@ -11,7 +11,7 @@ from tests.packaging.bare import readme_script
 from tests.packaging.installed import lead, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_five_minutes import RECEIVER
-from tests.support.pages import GUIDE, blocks
+from tests.support.pages import GUIDE, REFERENCE, blocks
 from tests.support.polling import until
 from tests.support.quick_start import EXAMPLE_SERVER, LOCAL_SERVER
 
@@ -104,7 +104,7 @@ def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(nod
 
 def test_redirections_store_what_the_manual_says(node: Machine) -> None:
     """Each command of the table fails once and succeeds once, with both streams in one pipe as under cron."""
-    commands = re.findall(r"(?m)^\| `(leader once dump .*?)`", (GUIDE / "run-log.md").read_text())
+    commands = re.findall(r"(?m)^\| `(leader once dump .*?)`", REFERENCE.read_text())
     node.write("/run/bin/pg_dump", "#!/bin/sh\necho data; echo error >&2; exit $CODE\n", 0o755)
 
     def stored(number: int, code: int) -> list[str]:
@@ -120,7 +120,7 @@ def test_redirections_store_what_the_manual_says(node: Machine) -> None:
 
 def test_leader_that_loses_a_required_mount_stops_leading(node: Machine) -> None:
     """The command is from the checklist. The test machine needs /srv/shared, so another path is used."""
-    (command,) = re.findall(r"`(leader .*required_mounts .*?)`", (GUIDE / "operating.md").read_text())
+    (command,) = re.findall(r"`(leader .*required_mounts .*?)`", (GUIDE / "promises.md").read_text())
     node.do("mkdir /srv/data; mount -t tmpfs tmpfs /srv/data")
     node.do(command.replace(SHARED, "/srv/data"))
     wait_until_leader(node)

@@ -105,15 +105,19 @@ def assert_remote_change_needs_sudo(local: Machine, remote: Machine) -> None:
 
 
 def assert_daily_commands_work(nodes: list[Machine]) -> None:
-    """Assert that the README's "Daily use" starts, lists, shows and disables the quick start's job."""
+    """Assert that the README's "Daily use" works for the plain line of step 4."""
     (block,) = blocks("sh", "Daily use")
-    jobs, runs, logs, disable, run, _doctor = block.splitlines()
-    until(lambda: any(node.succeeds(run) for node in nodes), "the leader runs the job")
+    jobs, runs, disable, enable, drain, resume, doctor = block.splitlines()
     node = nodes[-1]
-    assert "done" in node.do(runs)
-    assert re.search(r"\d\d:\d\d:\d\d UTC", node.do(logs))
+    assert "ended" in node.do(runs)
     node.do(disable)
-    assert "disabled" in node.do(jobs)
+    assert re.search(r"(?m)^date\S* .* disabled", node.do(jobs))
+    node.do(enable)
+    assert not re.search(r"(?m)^date\S* .* disabled", node.do(jobs))
+    node.do(drain, within_s=180)
+    assert "agent-paused" in node.run("leader doctor --json").output
+    node.do(resume)
+    assert "paused" not in node.run(doctor).output
 
 
 def restart_services(node: Machine) -> None:

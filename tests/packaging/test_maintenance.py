@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, join, token_of
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machines, type_on
@@ -109,6 +110,75 @@ def test_removing_the_leader_moves_its_server_to_a_new_machine(deb: Path) -> Non
             type_on(web3, clean)
             assert "LEADER OK" in type_on(web2, forget)
         assert_cluster([web1, web2, web4], {"web1", "web2", "web4"}, {*ADDRESSES[:2], ADDRESSES[3]})
+
+
+def test_dead_machine_is_replaced_with_one_command(deb: Path) -> None:
+    """The remaining nodes know neither the dead machine nor its server."""
+    (replace,) = blocks("sh", "Replacing a dead machine")
+    with quick_start_cluster(deb, 4) as machines:
+        web1, _, web3, web4 = machines
+        machines.remove(web3)
+        web3.kill()
+        type_on(web1, replace)
+        wait_for_spare_server(web4)
+        assert_cluster(machines, {"web1", "web2", "web4"}, {*ADDRESSES[:2], ADDRESSES[3]})
+
+
+def test_last_machine_runs_the_jobs_alone_until_the_others_return(deb: Path) -> None:
+    """No run is lost on the way there or back."""
+    shrink, grow = blocks("sh", "Running on the last machine")
+    with quick_start_cluster(deb) as nodes:
+        web1, *others = nodes
+        with minutely_job(nodes, "checked", "leader is-leader &&"):
+            type_on(web1, shrink)
+            for node in others:
+                type_on(node, "leader pause --drain")
+                node.do("ip link set eth0 down")
+            count_runs = f"cat {SHARED}/checked.runs | wc -l"
+            before = web1.do(count_runs)
+            until(lambda: web1.do(count_runs) != before, "web1 runs the job alone", TIMEOUT_S, poll_s=POLL_S)
+            for node in others:
+                node.do("ip link set eth0 up")
+            type_on(web1, grow)
+            for node in others:
+                node.do("leader resume")
+            wait_for_spare_server(web1)
+        assert_cluster(nodes, {"web1", "web2", "web3"}, set(ADDRESSES[:3]))
+
+
+def test_only_survivor_leads_after_its_server_list_is_replaced(deb: Path) -> None:
+    """The steps are those of the manual for a lost majority, and then for adding a machine."""
+    (add,) = blocks("sh", "Adding a machine")
+    with ssh_machines(deb, 4) as (web1, web2, web3, _):
+        web1.do(f"leader setup {' '.join(ADDRESSES[:3])}")
+        for node in (web2, web3):
+            join(node, token_of(web1))
+        wait_for_spare_server(web1)
+        for node in (web2, web3):
+            node.kill()
+        web1.do("systemctl stop leader")
+        until(lambda: "removed" in web1.run("leader quorum --purge").output, "the purge works", poll_s=POLL_S)
+        web1.do("sed -i '/^instances/s/,.*/]/' /etc/leader/leader.toml")
+        web1.do("systemctl start leader && leader wait --timeout 30s")
+        web1.do(add.replace("HOST", ADDRESSES[3]))
+        until(lambda: web1.succeeds("leader step-down --to web4"), "web4 takes over", poll_s=POLL_S)
+
+
+def test_stopping_an_agent_as_documented_causes_no_cron_mail(deb: Path) -> None:
+    """Cron would mail what the guard prints. It prints only when the agent is stopped while cron runs."""
+    stop, start = blocks("sh", "Stopping an agent")
+    with quick_start_cluster(deb) as nodes:
+        node = nodes[0]
+        node.write("/etc/cron.d/plain", "* * * * * root leader is-leader 2>> /run/mailed && true\n")
+        node.do("touch /run/mailed; systemctl start cron")
+        type_on(node, stop)
+        due_ms = (wall_ms() // 60_000 + 1) * 60_000
+        until(lambda: wall_ms() > due_ms + 5000, "the line has been due", TIMEOUT_S, poll_s=POLL_S)
+        assert node.run("leader is-leader").stderr
+        assert not node.run("leader is-leader 2>/dev/null").stderr
+        type_on(node, start)
+        make_leader(nodes, node)
+        assert node.do("cat /run/mailed") == ""
 
 
 def test_leader_changes_its_address_and_then_its_host_name(deb: Path) -> None:

@@ -2,7 +2,7 @@
 
 An ideal cron follows the table that the current leader's cron has loaded, or else the last leader's. Each
 late start must match one of its starts that no other start matches. The only excuses are the limits of R12 in
-`rare-cases.md`.
+DESIGN.md's rare cases.
 """
 
 from collections.abc import Collection

@@ -337,10 +337,11 @@ def test_every_mutation_still_matches_the_source():
     assert [mutant for mutant in mutants if not matches_source(*mutant)] == []
 
 
+QUOTED_PAGES = "DESIGN.md", "manual/guide/promises.md", "manual/guide/job-controls.md"
+
+
 @pytest.mark.parametrize("limit", [*Limit, *ChainLimit], ids=lambda limit: limit.name)
 def test_each_exception_quotes_the_manual(limit):
     """A limit that is removed there must not go on excusing failures here."""
-    pages = (
-        (PROJECT / "leader/manual/guide" / page).read_text() for page in ("promises.md", "rare-cases.md")
-    )
+    pages = ((PROJECT / "leader" / page).read_text() for page in QUOTED_PAGES)
     assert any(limit in " ".join(text.split()) for text in pages)

@@ -1,4 +1,4 @@
-"""The crontabs of the page "Everyday tasks". `packaging/test_everyday_tasks.py` has its shell commands."""
+"""The crontabs of the manual's everyday tasks. `packaging/test_everyday_tasks.py` has their commands."""
 
 import tomllib
 

@@ -72,7 +72,7 @@ def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routin
 
 
 def reboot(machine) -> None:
-    """Follow "Rebooting a node" in the manual."""
+    """Follow "Patch day" in the manual."""
     machine.output_of("leader pause --drain")
     machine.shut_down()
     machine.cluster.wait(seconds=20)

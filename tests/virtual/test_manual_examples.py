@@ -5,20 +5,20 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.pages import GUIDE, blocks_of
+from tests.support.pages import blocks
 from tests.virtual.job_helpers import recent
 
 
-def system_crontab(page: str, section: str) -> str:
+def system_crontab(section: str) -> str:
     """Return a section's crontab with the user column, and with the simulated programs' names."""
-    (block,) = (b for b in blocks_of(GUIDE.parent / page) if (b.section, b.language) == (section, "crontab"))
-    return re.sub(r"(?m)^(\d.*\*) ", r"\1 root", block.text).replace("/srv/", "")
+    (block,) = blocks("crontab", section)
+    return re.sub(r"(?m)^(\d.*\*) ", r"\1 root", block).replace("/srv/", "")
 
 
 def test_next_leader_repeats_a_run_whose_machine_died(cluster):
     """The machine dies long after the default wait would have ended."""
     cluster.job("dump").duration_s = 600
-    cluster.start(system_crontab("once.md", "Repeating an interrupted run"))
+    cluster.start(system_crontab("Without the crontab setting"))
     cluster.wait_until("02:03")
     dead = cluster.leader()
     dead.power_off()
@@ -33,7 +33,7 @@ def test_election_on_two_nodes_runs_their_job_without_an_alert(cluster):
     for machine in databases:
         machine.configure(replace(cluster.settings, elections={"default": 100, "db": 100}))
         machine.reload_agent()
-        machine.write_crontab(system_crontab("configuration.md", "Several elections"), "db")
+        machine.write_crontab(system_crontab("Jobs for only some nodes"), "db")
     cluster.wait_until("02:10")
     (start,) = cluster.job("vacuum").starts
     assert start.node in {machine.name for machine in databases}

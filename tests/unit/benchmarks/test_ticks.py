@@ -18,7 +18,6 @@ from tests.benchmarks.ticks_faults import (
     NO_FAULT,
     ONCE,
 )
-from tests.support.pages import GUIDE
 
 
 def test_warning_about_a_run_that_started_once_is_no_reported_loss() -> None:
@@ -75,12 +74,12 @@ def test_is_leader_is_worse_only_if_it_misses_more_beyond_chance(line: int, once
     assert count_worse_faults(runs) == worse
 
 
-def test_guide_shows_the_measured_table_with_its_version_and_false_alarms() -> None:
-    """A new measurement must update the guide, and no fault may be left out."""
+def test_page_shows_the_measured_table_with_its_version_and_false_alarms() -> None:
+    """A new measurement must update the page, and no fault may be left out."""
     found = load_step(HERE, "ticks")
     assert found is not None
     run, rows = found
-    page = (GUIDE / "measurements.md").read_text()
+    page = (HERE / "FAULT_RUNS.md").read_text()
     assert {row.case for row in rows} >= {fault.name for fault in FAULTS}
     assert f"\n{format_table(rows)}\n\n" in page
     assert f"version {run.versions.split()[1]} " in page
@@ -88,4 +87,4 @@ def test_guide_shows_the_measured_table_with_its_version_and_false_alarms() -> N
     for figure in (figure for row in rows for figure in row.figures):
         totals[figure.name] += figure.value
     assert f"warned about {totals['false alarms']:g} runs that had started once" in page
-    assert f"{totals['claims hit']:g} of the" in (HERE / "FAULT_RUNS.md").read_text()
+    assert f"{totals['claims hit']:g} of the" in page

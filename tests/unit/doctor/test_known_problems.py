@@ -7,9 +7,9 @@ import pytest
 from leader.cli.doctor import format_report
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.known_problems import RESTATEMENTS
+from leader.manual.findings import finding_codes
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
-from tests.support.node import PROJECT
 from tests.unit.display.rendering import render
 from tests.unit.display.test_every_problem import transmitted
 from tests.unit.display.test_health import verdict_of
@@ -82,10 +82,9 @@ def test_more_exact_finding_replaces_its_problem(problem: Problem, code: str, su
     assert "a fault" in report([problem], finding(code, "another"))
 
 
-def test_every_restated_code_is_documented() -> None:
+def test_every_restated_code_is_reported_by_a_rule() -> None:
     """A misspelt or renamed code would match nothing."""
-    manual = (PROJECT / "leader/manual/doctor.md").read_text()
-    assert [code for code in RESTATEMENTS if f"`{code}`" not in manual] == []
+    assert set(RESTATEMENTS) <= finding_codes()
 
 
 def test_move_of_this_node_absorbs_the_findings_about_its_effects() -> None:

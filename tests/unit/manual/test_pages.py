@@ -11,10 +11,13 @@ import pytest
 
 from leader.cli.main import COMMANDS
 from leader.manual.__main__ import main
-from leader.manual.pages import CHAPTERS
+from leader.manual.chapter import CHAPTERS, read_chapter
+from leader.manual.pages import GUIDE_DIRECTORY
+from tests.support.pages import GUIDE
 from tests.unit.manual.commands import leaf_commands
 
 PACKAGE = Path(__file__).parents[3] / "leader"
+CHAPTER_NAMES = ("leader", "configuration", *COMMANDS)
 INTERNAL_VARIABLES = {
     "LEADER_CRON_CALL",
     "LEADER_CRON_DUE_MS",
@@ -102,18 +105,27 @@ def test_every_environment_variable_is_documented(directory: Path) -> None:
     )
 
 
-def test_every_chapter_belongs_to_a_page() -> None:
-    """A chapter without a command would not be installed as a man page. README.md is the index."""
-    chapters = {file.stem for file in CHAPTERS.glob("*.md")} - {"README"}
-    assert chapters <= {"leader", "configuration", *COMMANDS}
+def test_every_man_page_has_a_chapter_that_begins_with_examples() -> None:
+    """A chapter without a command would appear nowhere."""
+    assert {file.name for file in CHAPTERS.iterdir()} == {f"{name}.md.in" for name in CHAPTER_NAMES}
+    assert [name for name in CHAPTER_NAMES if not read_chapter(name).startswith("## Examples\n")] == []
 
 
 def test_man_page_cross_references_resolve(directory: Path) -> None:
     """Each `leader-NAME(1)` in a chapter names an existing page."""
     there = {page.name for page in directory.iterdir()}
-    for chapter in CHAPTERS.glob("*.md"):
-        for name, section in re.findall(r"(leader[\w.-]*)`?\(([15])\)", chapter.read_text()):
+    for chapter in CHAPTER_NAMES:
+        for name, section in re.findall(r"(leader[\w.-]*)`?\(([15])\)", read_chapter(chapter)):
             assert f"{name}.{section}" in there, chapter
+
+
+@pytest.mark.needs("man")
+def test_man_page_says_where_a_linked_page_is_installed(directory: Path) -> None:
+    """A terminal cannot follow a link, so the reader needs the file's name and its directory."""
+    page = render_page(directory / "leader-health.1")
+    assert "Probes and monitoring (probes.md)" in page
+    assert f"/usr/share/doc/leader/{GUIDE.relative_to(PACKAGE.parent)}" == GUIDE_DIRECTORY
+    assert GUIDE_DIRECTORY in page
 
 
 @pytest.mark.parametrize("words", [[], ["man"], ["manual", "build"], ["man", "build", "more"]])

@@ -2,7 +2,7 @@
 
 import re
 
-from leader.manual.pages import CHAPTERS
+from leader.manual.chapter import read_chapter
 from tests.unit.api.fake_components import fake_router
 from tests.unit.api.fakes import FakeSource
 
@@ -23,7 +23,7 @@ def documented_form(pattern: str) -> str:
 
 def test_documented_routes_match_served_routes() -> None:
     """Internal routes are listed too. Another test checks that the fake agent has the real agent's routes."""
-    text = " ".join((CHAPTERS / "agent.md").read_text().split())
+    text = " ".join(read_chapter("agent").partition("## HTTP API")[2].split())
     documented = set(re.findall(r"(?<=[ ,])/[\w./-]*", text))
     served = {documented_form(route.pattern) for route in fake_router(FakeSource()).routes}
     assert {path.rstrip(".") for path in documented} == served

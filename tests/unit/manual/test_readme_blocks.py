@@ -1,4 +1,4 @@
-"""Links in the README, the guide and the manual resolve, and the README's figures match the guide."""
+"""The documents' links resolve, the manual stays short, and the README's figures are the measured ones."""
 
 import re
 from collections import Counter
@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.benchmarks.results import load
+from tests.benchmarks.results import HERE, load
 from tests.benchmarks.rows import OWN
 from tests.support.node import PROJECT
-from tests.support.pages import GUIDE, README
+from tests.support.pages import GUIDE, README, REFERENCE, broken_links
 
 LINKING = [
     file for place in ("", "leader/**/", "examples/**/", "tests/**/") for file in PROJECT.glob(f"{place}*.md")
@@ -17,22 +17,10 @@ LINKING = [
 """All Markdown files."""
 
 
-def anchors(file: Path) -> set[str]:
-    """Return the anchors of all headings in a file."""
-    titles = re.findall(r"^#+ (.*)$", file.read_text(), re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
-
-
 @pytest.mark.parametrize("file", sorted(LINKING), ids=lambda file: str(file.relative_to(PROJECT)))
 def test_every_link_resolves(file: Path) -> None:
     """The file exists, and so does the heading."""
-    for target in re.findall(r"\]\(([^)\s]+)\)", file.read_text()):
-        if target.startswith("https://"):
-            continue
-        path, _, anchor = target.partition("#")
-        destination = file.parent / path if path else file
-        assert destination.exists(), target
-        assert not anchor or anchor in anchors(destination), target
+    assert list(broken_links(file)) == []
 
 
 def test_readme_is_short_and_starts_with_the_commands() -> None:
@@ -48,7 +36,7 @@ def test_readme_is_short_and_starts_with_the_commands() -> None:
 def table_totals(page: Path) -> Counter[tuple[int, str]]:
     """Add up the runs and each guard's losses and reports, over the tables of faults in a page."""
     totals: Counter[tuple[int, str]] = Counter()
-    for table in re.findall(r"^\| fault \| runs \|.*\n.*\n((?:\|.*\n)+)", page.read_text(), re.MULTILINE):
+    for table in re.findall(r"^\| fault \| runs \| `.*\n.*\n((?:\|.*\n)+)", page.read_text(), re.MULTILINE):
         for row in table.splitlines():
             _, runs, *guards = row.strip("|").split("|")
             totals[0, "runs"] += int(runs)
@@ -60,14 +48,21 @@ def table_totals(page: Path) -> Counter[tuple[int, str]]:
 
 def test_readme_table_adds_up_to_the_measurements() -> None:
     """The summary can neither keep an outdated figure nor leave out an unfavourable row."""
-    assert table_totals(README) == table_totals(GUIDE / "measurements.md") != Counter()
+    assert table_totals(README) == table_totals(HERE / "FAULT_RUNS.md") != Counter()
 
 
 def test_manual_index_links_every_page() -> None:
-    """This covers the guide and the command pages."""
+    """No page is found only by chance."""
     index = GUIDE.parent / "README.md"
     linked = {index.parent / path for path in re.findall(r"\]\(([^)#\s]+)", index.read_text())}
     assert set(index.parent.rglob("*.md")) - linked == {index}
+
+
+def test_manual_has_at_most_16_pages_and_19000_words() -> None:
+    """The generated reference is for looking things up, so its words do not count."""
+    pages = set(GUIDE.parent.rglob("*.md"))
+    assert len(pages) <= 16
+    assert sum(len(page.read_text().split()) for page in pages - {REFERENCE}) <= 19_000
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The guide's reference pages cover everything in the program."""
+"""The reference covers everything in the program."""
 
 import re
 
@@ -10,10 +10,10 @@ from leader.manual.overview import render_overview
 from leader.manual.reference import NAME, reference
 from leader.manual.tree import read_tree
 from tests.support.node import PROJECT
-from tests.support.pages import GUIDE
+from tests.support.pages import REFERENCE
 from tests.unit.manual.commands import leaf_commands
 
-PAGE = (GUIDE / NAME).read_text()
+PAGE = REFERENCE.read_text()
 
 
 def test_committed_reference_matches_generated_reference() -> None:
@@ -41,8 +41,8 @@ def test_documented_leases_match_those_that_setup_writes() -> None:
 
 
 def test_documented_metrics_match_exported_metrics() -> None:
-    """They are listed in the guide's operating.md."""
+    """They are listed with the agent's routes."""
     source = "".join(file.read_text() for file in (PROJECT / "leader" / "agent").glob("*metrics.py"))
     exported = set(re.findall(r'"(leader_[a-z_]+)"', source))
-    _, _, table = (GUIDE / "operating.md").read_text().partition("## Metrics")
+    table = PAGE.partition("#### Metrics")[2].partition("\n#")[0]
     assert set(re.findall(r"leader_[a-z_]+", table)) == exported

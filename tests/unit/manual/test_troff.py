@@ -11,7 +11,8 @@ from leader.manual.troff import inline, markdown
         ("plain words", "plain words"),
         ("`leader run` waits", "\\fBleader run\\fR waits"),
         ("a **must**", "a \\fBmust\\fR"),
-        ("see [the file](there.md) `--to`", "see the file \\fB\\-\\-to\\fR"),
+        ("see [the file](there.md#part) `--to`", "see the file (\\fIthere.md\\fR) \\fB\\-\\-to\\fR"),
+        ("see [below](#part)", "see below"),
         ("a \\ back", "a \\e back"),
         (".profile", "\\&.profile"),
         ("it's 5 → 2", "it\\(aqs 5 \\[u2192] 2"),
@@ -23,10 +24,8 @@ def test_inline_converts_markup_and_escapes_special_characters(text: str, expect
 
 
 def test_markdown_chapter_converts_to_troff_macros() -> None:
-    """The title is dropped, code keeps even its empty lines, and a table becomes a tagged list."""
+    """Code keeps even its empty lines, and a table becomes a tagged list."""
     chapter = """\
-# title
-
 ## Part one
 
 Two lines

@@ -7,7 +7,7 @@
 4. A run starts twice only if it has `LEADER_RERUN` and its command was killed, and never three times.
 
 `chain_reports.py` checks the displays, the truth of the alerts, and the run logs.
-Every exception is a hole in a promise, so it quotes its line of `promises.md`.
+Every exception is a hole in a promise, so it quotes its line of `job-controls.md`.
 """
 
 from collections import defaultdict
@@ -44,7 +44,7 @@ class ChainRule(StrEnum):
 
 
 class ChainLimit(StrEnum):
-    """The exceptions, each with the words of its line in `promises.md`."""
+    """The exceptions, each with the words of its line in `job-controls.md`."""
 
     LOST_LOCK = "A node that is silent for ten minutes loses its locks"
     SECOND_COPY = (

@@ -14,7 +14,7 @@
 
 The same holds for a plain `leader is-leader && JOB` line, except that its exit code is unknown.
 
-Every exception is a hole in the promise, so it quotes its line of `promises.md` or `rare-cases.md`.
+Every exception is a hole in the promise, so it quotes its line of `promises.md` or of DESIGN.md's rare cases.
 """
 
 import re
@@ -55,8 +55,8 @@ class Limit(StrEnum):
     """The exceptions, each with the words of its line in the manual."""
 
     NOT_CALLED = "A missed run that was not surely due is known only from the nodes' calls"
-    IGNORED_FILE = "or a [file that cron ignores]"
-    FULL_DISK = "The leader cannot save its start, as on [a full disk]"
+    IGNORED_FILE = "or a file that cron ignores"
+    FULL_DISK = "The leader cannot save its start, as on a full disk"
     HUNG_CRON = "A hung cron loses one run of each line that is due in that minute"
     PERSONAL_NO_HANDOVER = "The leader keeps leading while its cron hangs, or while it lacks the line"
     PERSONAL_NO_WAITING_CALL = (

@@ -354,7 +354,7 @@ def rolling_restart(cluster):
 
 @routine
 def rolling_reboot(cluster):
-    """The steps of "Rebooting a node" in the manual."""
+    """The steps of "Patch day" in the manual."""
     for machine in _in_turn(cluster):
         machine.output_of("leader pause --drain")
         machine.shut_down()
