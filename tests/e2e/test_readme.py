@@ -92,7 +92,7 @@ def test_install_commands_match_any_version() -> None:
     assert set(re.findall(r"leader_(\S+)_\w+\.deb", MANUAL)) == {"*"}
 
 
-@pytest.mark.parametrize("target", sorted(set(re.findall(r"^make ([a-z]+)", MANUAL, re.MULTILINE))))
+@pytest.mark.parametrize("target", sorted(set(re.findall(r"(?m)^make ([a-z]+)", "".join(blocks("sh"))))))
 def test_every_documented_make_target_exists(target: str) -> None:
     """The Makefile defines it."""
     assert re.search(rf"^{target}:", (PROJECT / "Makefile").read_text(), re.MULTILINE)
