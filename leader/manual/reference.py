@@ -59,7 +59,7 @@ def _command(command: CliCommandSpec) -> str:
     """Render a command's help and its chapter as Markdown."""
     lines = [f"### {' '.join(command.path)}", "", *_help(command)]
     for inner in command.commands if len(command.path) > 1 else ():
-        lines += [f"**`{' '.join(inner.path)}`**", "", *_help(inner)]
+        lines += [f"#### {' '.join(inner.path)}", "", *_help(inner)]
     return "\n".join([*lines, _chapter(command.name, "####")])
 
 

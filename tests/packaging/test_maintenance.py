@@ -39,7 +39,7 @@ def quick_start_cluster(deb: Path, count: int = 3) -> Iterator[list[Machine]]:
             machine.do("systemctl enable cron")
         wait_for_spare_server(first)
         yield machines
-        assert [machine.run(f"cat {MESSAGES}").output for machine in machines] == [""] * count
+        assert [machine.run(f"cat {MESSAGES}").output for machine in machines] == [""] * len(machines)
 
 
 def wait_for_spare_server(node: Machine) -> None:
@@ -116,9 +116,8 @@ def test_dead_machine_is_replaced_with_one_command(deb: Path) -> None:
     """The remaining nodes know neither the dead machine nor its server."""
     (replace,) = blocks("sh", "Replacing a dead machine")
     with quick_start_cluster(deb, 4) as machines:
-        web1, _, web3, web4 = machines
-        machines.remove(web3)
-        web3.kill()
+        machines.pop(2).kill()
+        web1, _, web4 = machines
         type_on(web1, replace)
         wait_for_spare_server(web4)
         assert_cluster(machines, {"web1", "web2", "web4"}, {*ADDRESSES[:2], ADDRESSES[3]})
