@@ -112,11 +112,18 @@ def test_every_man_page_has_a_chapter_that_begins_with_examples() -> None:
 
 
 def test_man_page_cross_references_resolve(directory: Path) -> None:
-    """Each `leader-NAME(1)` in a chapter names an existing page."""
-    there = {page.name for page in directory.iterdir()}
-    for chapter in CHAPTER_NAMES:
-        for name, section in re.findall(r"(leader[\w.-]*)`?\(([15])\)", read_chapter(chapter)):
-            assert f"{name}.{section}" in there, chapter
+    """Each `leader-NAME(1)` in a chapter, a message, a unit or an example names an existing page."""
+    patterns = "leader/**/*.py", "leader/manual/chapters/*", "packaging/[cs]*/*", "examples/**/*"
+    files = (file for pattern in patterns for file in PACKAGE.parent.glob(pattern) if file.is_file())
+    named = {
+        f"{name}.{section}"
+        for file in files
+        for name, section in re.findall(
+            r"\b(leader(?:-[a-z-]+|\.toml))`?\(([15])\)", file.read_text(errors="replace")
+        )
+    }
+    assert "leader-redis.1" in named
+    assert named <= {page.name for page in directory.iterdir()}
 
 
 @pytest.mark.needs("man")
