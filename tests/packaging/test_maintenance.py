@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -136,6 +137,8 @@ def test_last_machine_runs_the_jobs_alone_until_the_others_return(deb: Path) -> 
             count_runs = f"cat {SHARED}/checked.runs | wc -l"
             before = web1.do(count_runs)
             until(lambda: web1.do(count_runs) != before, "web1 runs the job alone", TIMEOUT_S, poll_s=POLL_S)
+            for name in ("web2", "web3"):
+                until(partial(web1.succeeds, f"leader forget {name}"), f"{name} is forgotten", poll_s=POLL_S)
             for node in others:
                 node.do("ip link set eth0 up")
             type_on(web1, grow)
