@@ -259,6 +259,6 @@ def test_role_passes_ansible_lint() -> None:
 
 @pytest.mark.parametrize("path", FILES)
 def test_role_contains_exactly_the_listed_files(path: str) -> None:
-    """Every listed file exists, and the role has no others."""
+    """Every listed file exists, and the role has no others besides its README."""
     assert (PROJECT / "examples" / path).is_file()
-    assert len(FILES) == sum(1 for file in ROLE.rglob("*") if file.is_file())
+    assert len(FILES) == sum(1 for file in ROLE.rglob("*") if file.is_file() and file.name != "README.md")
