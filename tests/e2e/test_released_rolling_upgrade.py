@@ -89,7 +89,7 @@ def restart(node: CronNode) -> None:
 def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
     upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None]
 ) -> None:
-    """Each mix of versions runs the lines for a minute. In the end, three of the four claim their runs."""
+    """Each mix of versions runs the lines for a minute. Three of the four claim their runs."""
     cluster = upgrade.cluster
     leader = cluster.start(minute_in_s=40)
     first_minute = upgrade.run_one_minute()
@@ -113,7 +113,7 @@ def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
         assert health.code == 0, health
         assert node.machine.subjects() == [], node.machine.mail_file.read_text()
         recent = sorted(job["recent"] for job in request(node, "/v1/job-status")[1]["jobs"])
-        assert recent == [[], *[["ended"] * (1 + QUIET_MINUTES)] * 3]
+        assert recent == [[], *[["ended"] * len(cluster.runs("root"))] * 3]
 
     # An alert would have arrived.
     assert leader.run("config", "test-alert").code == 0

@@ -43,6 +43,7 @@ def record_deploy(release: Release) -> dict[str, str]:
             node.clock.set_ahead(0)
             node.program = release.python, "-P", "-c", WITHOUT_LONG_ALERT_DELAYS
             node.write_crontab(OLD_CRONTAB)
+        for node in (a, b):  # b's cron must start clearly after its file was written
             node.start_cron()
             node.start()
             until(a.leads, "a leads", STEP_TIMEOUT_S)

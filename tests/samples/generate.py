@@ -18,6 +18,7 @@ import redis
 
 from tests.e2e.released import PREVIOUS_RELEASE, Release, install_release
 from tests.samples.chain import record_chain
+from tests.samples.claiming_lines import record_claiming_lines
 from tests.samples.deploy import record_deploy
 from tests.samples.installation import record_installation
 from tests.samples.job_controls import record_job_controls
@@ -29,6 +30,7 @@ from tests.samples.replica import record_gvisor, record_replica
 from tests.samples.split import record_split
 from tests.samples.stored import (
     CHAIN,
+    CLAIMING_LINES,
     DEPLOY,
     GVISOR,
     INSTALLATION,
@@ -66,7 +68,6 @@ SHARED_LINE = "* * * * * root leader once shared -- true\n"
 CRONTABS = {
     "a": f"""\
 * * * * * root leader once minutely -- true
-* * * * * root leader is-leader && /bin/true
 {SHARED_LINE}{COMMON_CRONTAB}""",
     "b": SHARED_LINE + COMMON_CRONTAB,
 }
@@ -106,6 +107,7 @@ SCENARIOS = {
     GVISOR: record_gvisor,
     INSTALLATION: record_installation,
     MISSING_COMMAND: record_missing_command,
+    CLAIMING_LINES: record_claiming_lines,
 }
 """The scenario that records each subdirectory of the samples."""
 
@@ -178,7 +180,6 @@ def record_cluster(release: Release) -> dict[str, str]:
 def fail_over_and_back(a: CronNode, b: CronNode) -> None:
     """Give each field of the cron failover state on a, whose cron hangs, a value other than its default."""
     until(b.leads, "b takes over from the silent cron", STEP_TIMEOUT_S)
-    until(lambda: request(a, "/v1/uncertain-runs")[1]["reports"], "a reports the run that may be lost")
     # The choice pins the term only if b already knows of the fault.
     until(lambda: any("did not start" in node["reason"] for node in b.status()["nodes"]), "b sees the fault")
     # A run that is due while the leader lacks its line is deferred in the schedule check, not missed.
@@ -201,7 +202,7 @@ def start_observer(node: Node, release: Release) -> None:
 def read_files(node: CronNode, server: redis.Redis) -> dict[str, str] | None:
     """Return the sample files, or None while the records change."""
     jobs = [job["job"] for job in request(node, "/v1/job-status")[1]["jobs"]]
-    paths = ["/v1/inventory", "/v1/history", "/v1/uncertain-runs", *(f"/v1/job-status/{job}" for job in jobs)]
+    paths = ["/v1/inventory", "/v1/history", *(f"/v1/job-status/{job}" for job in jobs)]
 
     def read_api() -> dict[str, Any]:
         return read_responses(node, paths) | {"/v1/jobs/backup/logs": operate(node, "backup", "logs")}

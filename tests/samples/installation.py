@@ -5,10 +5,11 @@ import shutil
 
 from tests.e2e.released import Release
 from tests.packaging.built import download_locked_wheels
-from tests.packaging.machine import SHARED, machine
+from tests.packaging.machine import SHARED, Machine, machine
 from tests.packaging.source import CREATE_ENVIRONMENT, INSTALL_SERVICE, provide_source
 from tests.samples.stored import PASSWORD
 from tests.support.agents import short_directory
+from tests.support.polling import until
 
 RECORD_FILE = "/var/lib/leader-installation.json"
 HOSTED_URL = "rediss://10.0.0.11:6380?ssl_cert_reqs=none"
@@ -38,8 +39,17 @@ def record_installation(release: Release) -> dict[str, str]:
             else {"text": node.run(f"cat {path}").output}
             for path in json.loads(record)["checksums"]
         }
+        entries = until(lambda: read_entries_with_hosted_server(node), "the agent finds its server")
         return {
+            "redis.json": json.dumps({"about": entries}, indent=1) + "\n",
             "leader-installation.json": record,
             "files.json": json.dumps(installed, indent=1) + "\n",
             "token": node.do("leader setup --token") + "\n",
         }
+
+
+def read_entries_with_hosted_server(node: Machine) -> dict[str, str]:
+    """Return the node's registry entry by its name, once that names the server on its machine."""
+    client = f"REDISCLI_AUTH={PASSWORD} redis-cli --tls --insecure -p 6380 --json"
+    entries = json.loads(node.do(f"{client} hgetall leader:prod:about"))
+    return {name: text for name, text in entries.items() if json.loads(text).get("hosted_server")}

@@ -57,7 +57,6 @@ def record_maintenance(release: Release) -> dict[str, str]:
         a.write_crontab(REMOVED_LINE, "removed")
         start_node(a, release)
         run_jobs(a, release)
-        lose_is_leader_run(cluster, a)
         start_node(b, release)
         servers[0].publish(f"leader:{CLUSTER}:0:node:a", b64encode(compress(UNKNOWN_REQUEST)))
         files = read_log_of_peer(b) | {"peer-messages.json": read_messages(subscriptions)}
@@ -91,17 +90,6 @@ def run_jobs(node: CronNode, release: Release) -> None:
     until(lambda: node.leads() and status_of(node, "db-statistics"), "a leads", STEP_TIMEOUT_S)
     for job, script in SCRIPTS.items():
         assert node.shell(script.format(once=f"{release.programs}/leader once {job}")).code == 0
-
-
-def lose_is_leader_run(cluster: CronCluster, node: CronNode) -> None:
-    """Leave the alert about a line that was due while the leader's cron was down."""
-    node.write_crontab("* * * * * root leader is-leader && true\n", "minutely")
-    wait_for_records(node, "is-leader-checks/")
-    node.stop_cron()
-    cluster.sleep_until(cluster.next_minute() + 1, 20)
-    node.start_cron()
-    wait_for_records(node, '"kind":"uncertain-runs"')
-    node.remove_crontab("minutely")
 
 
 def read_log_of_peer(node: CronNode) -> dict[str, str]:

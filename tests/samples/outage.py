@@ -82,9 +82,9 @@ def record_outage(release: Release) -> dict[str, str]:
         if cluster.start() is b:
             run(b, 0, "step-down", "--force", "--to", "a")
         until(a.leads, "a leads")
-        wait_for_records(a, "line-history/", "is-leader-checks/", "schedule-checks/")
+        wait_for_records(a, "line-history/", "schedule-checks/")
         run_jobs(a)
-        wait_for_records(a, "owed-lines/", "is-leader-lines/")
+        wait_for_records(a, "owed-lines/")
         mute_alerts(a)
         for node in (a, b):
             node.write_crontab(NEWER_CRONTAB.format(node=node.name), "newer")

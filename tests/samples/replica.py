@@ -2,7 +2,7 @@
 
 import json
 import os
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from time import gmtime
 
@@ -66,8 +66,8 @@ def wait_for_command(scheduler: psutil.Process) -> psutil.Process:
     """Wait until the job's command runs, and return its process."""
 
     def find_command() -> psutil.Process | None:
-        sleeping = (process for process in psutil.process_iter(["name"]) if process.info["name"] == "sleep")
-        return next((process for process in sleeping if scheduler in process.parents()), None)
+        with suppress(psutil.NoSuchProcess):  # a scan of the crontab has just ended
+            return next((each for each in scheduler.children(recursive=True) if each.name() == "sleep"), None)
 
     return until(find_command, "the job starts", START_TIMEOUT_S, poll_s=1)
 

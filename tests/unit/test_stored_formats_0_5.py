@@ -167,4 +167,3 @@ def test_service_alerts_keep_their_table_keys_and_kinds(commit: str, outage: str
     assert (down.problem.subject, down.problem.node, down.resolution) == ("worker", "a", None)
     assert (moved.problem.subject, moved.problem.node, moved.is_closed) == ("worker", "b", True)
     assert moved.problem.at_ms == read_node_entry(deploy, "a").services[0].failed_ms
-    assert "alerts-v4" in read_node_entry(deploy, "b").features

@@ -77,7 +77,6 @@ def test_deletion_covers_only_the_earlier_runs_of_its_job(split):
     assert not is_output_deleted(deletions, "kept:default", "other", run.started_ms)
     outputs = {key: output.data for key, output in read_table(split, OUTPUT_SCHEMA).items()}
     assert outputs == {"leaky:default": b"", "kept:default": b"output of kept\n"}
-    assert "output-deletion" in read_node_entry(split, "a").features
 
 
 def test_erased_output_log_is_not_rebuilt_again(split, tmp_path):

@@ -1,0 +1,30 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799418562226,1799418609205);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799418589351,'dump:default','696c6c61258bf4a6a20556c61af75038','done','a',1799418571214,5,0,1,1,'',1799418589556,0,1);
+INSERT INTO "runs" VALUES(1799418589771,'dump:default','skip-1','disabled','a',0,0,0,1,1,'',1799418589773,0,1);
+INSERT INTO "runs" VALUES(1799418589881,'upload:default','4422c03e4cbe7197ef8393ad3c5d6b28','stopped','a',1799418571214,6,75,45000,1,'dependency',1799418589888,1,1);
+INSERT INTO "runs" VALUES(1799418590003,'healed:default','5eca321db092135f8435a296b8a55d4a','failed','a',1799418571214,9,3,1,1,'',1799418590207,1,1);
+INSERT INTO "runs" VALUES(1799418602183,'healed:default','38d766bd7a4b3f5f5c5c0a38dabc9121','done','a',1799418571214,5,0,1,1,'',1799418602396,0,1);
+INSERT INTO "runs" VALUES(1799418602404,'export:default','4670a8dafd53172fb4d471455a9d3764','interrupted','a',1799418571214,36,143,45000,1,'',1799418602447,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('dump:default',0,2,0);
+INSERT INTO "shares" VALUES('export:default',1,1,0);
+INSERT INTO "shares" VALUES('healed:default',0,1,0);
+INSERT INTO "shares" VALUES('healed:default',1,1,0);
+INSERT INTO "shares" VALUES('upload:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799418574519,1799418655012);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799418584071,'report:default','171f749af73cfc5f09c8fe78c4b2b8ce','done','a',1799418583505,63,0,45000,1,'',1799418584136,0,1);
+INSERT INTO "runs" VALUES(1799418584266,'archive:default','a662227582916d08f775bd430309d64f','failed','a',1799418583505,19,3,45000,1,'',1799418584413,1,1);
+INSERT INTO "runs" VALUES(1799418584404,'orphan:default','4351c0bb402374f31dc5e9f3068d0b6f','stopped','a',1799418583505,9,75,45000,1,'dependency',1799418584417,1,1);
+INSERT INTO "runs" VALUES(1799418584849,'upload:default','4c38f9e2eb354c9c9149348fe5236d8f','done','a',1799418583505,6,0,45000,1,'',1799418585053,0,1);
+INSERT INTO "runs" VALUES(1799418584934,'index:default','2a187fe6d846724549e4213a5d9d458a','done','a',1799418583505,6,0,45000,1,'',1799418585053,0,1);
+INSERT INTO "runs" VALUES(1799418584996,'dump:default','08ed8439d1ec370ec8d9dc47bada64c7','running','a',1799418583505,0,0,45000,1,'',1799418585004,0,1);
+INSERT INTO "runs" VALUES(1799418654189,'cancelled:default','3c0ed1ddeedec25a2bd29a8fc6cce7d0','running','a',1799418583505,0,0,45000,1,'',1799418654194,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('archive:default',1,1,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('dump:default',0,1,0);
+INSERT INTO "shares" VALUES('index:default',0,1,0);
+INSERT INTO "shares" VALUES('orphan:default',1,1,0);
+INSERT INTO "shares" VALUES('report:default',0,1,0);
+INSERT INTO "shares" VALUES('upload:default',0,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

@@ -1,0 +1,33 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799419226346,1799419242843);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799419235425,'db-statistics:default','6626a133e187ecedff749b1ed3ba0d5c','done','a',1799419235332,20,0,45000,1,'',1799419235633,0,1);
+INSERT INTO "runs" VALUES(1799419235559,'tolerated:default','3dd3a0c3a1bc751c99c88bbadbc70a13','failed','a',1799419235332,32,3,45000,1,'',1799419235612,1,1);
+INSERT INTO "runs" VALUES(1799419235710,'retried:default','e459234d2f8e076bb6f23fd2523ab8e1','failed','a',1799419235332,57,4,45000,2,'',1799419235789,1,1);
+INSERT INTO "runs" VALUES(1799419235898,'paged:default','2d5dceb58aead7c28e5c3df019cfea97','done','a',1799419235332,30,0,45000,1,'',1799419236124,0,1);
+INSERT INTO "runs" VALUES(1799419236033,'redirected:default','c654d0ccce25906c20fa4d21d5663995','done','a',1799419235332,24,0,45000,1,'',1799419236124,0,1);
+INSERT INTO "runs" VALUES(1799419236175,'terminal:default','4a73fb710c477214b8e636cf148d84d6','done','a',1799419235332,24,0,45000,1,'',1799419236346,0,1);
+INSERT INTO "runs" VALUES(1799419236344,'cancelled:default','leader.manual-4ff107db7d9793122edbe786f53775f9','stopped','a',1799419235332,1013,130,0,1,'ctrl-c',1799419237365,0,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('cancelled:default',0,1,0);
+INSERT INTO "shares" VALUES('db-statistics:default',0,1,0);
+INSERT INTO "shares" VALUES('paged:default',0,1,0);
+INSERT INTO "shares" VALUES('redirected:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('terminal:default',0,1,0);
+INSERT INTO "shares" VALUES('tolerated:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;

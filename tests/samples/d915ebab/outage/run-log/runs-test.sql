@@ -1,0 +1,35 @@
+PRAGMA user_version = 1;
+BEGIN TRANSACTION;
+CREATE TABLE coverage(since_ms, until_ms);
+INSERT INTO "coverage" VALUES(1799418611433,1799420081553);
+CREATE TABLE runs(tick_ms, job, id, state, node, term, duration_ms, code, gap_ms, attempts, stop_cause, changed_ms, is_failure, size DEFAULT 1, PRIMARY KEY(tick_ms, job, id)) WITHOUT ROWID;
+INSERT INTO "runs" VALUES(1799418692358,'obsolete:default','5a30723a671d02dd90581b4322946c81','done','a',1799418475652,18,0,45000,1,'',1799419421852,0,1);
+INSERT INTO "runs" VALUES(1799418692766,'retried:default','58f688eca50e0d4550777e68d0b7f083','done','a',1799418475652,30,0,45000,3,'',1799419421852,0,1);
+INSERT INTO "runs" VALUES(1799418693252,'retried:default','8766175ce62810fa4755fcb8f93658e2','failed','a',1799418475652,60,3,1,1,'',1799419421852,1,1);
+INSERT INTO "runs" VALUES(1799418694095,'limited:default','6008008a6de5fdcf66f1267c5a21b6d6','stopped','a',1799418475652,1008,75,45000,1,'time-limit',1799419421852,1,1);
+INSERT INTO "runs" VALUES(1799418695790,'forced:default','leader.manual-41e4c381c65ca3b4174908344483c9bb','done','a',1799418475652,29,0,0,1,'',1799419421852,0,1);
+INSERT INTO "runs" VALUES(1799418696378,'stopped:default','b672b74924f99cce6a48390580bd856f','stopped','a',1799418475652,925,75,45000,1,'stop-request',1799419421851,1,1);
+INSERT INTO "runs" VALUES(1799419200000,'backup:default','leader.late-248-a3e8cb49cac413d5dc23f2c6aa987ecb','done','a',1799418475652,5,0,45000,1,'',1799420021549,0,1);
+INSERT INTO "runs" VALUES(1799419800000,'report:default','due-1799419800000','missed','a',0,0,0,45000,1,'',1799420047197,1,1);
+CREATE TABLE shares(job, is_failure, size, trimmed_ms, PRIMARY KEY(job, is_failure))
+                WITHOUT ROWID;
+INSERT INTO "shares" VALUES('',1,0,0);
+INSERT INTO "shares" VALUES('backup:default',0,1,0);
+INSERT INTO "shares" VALUES('forced:default',0,1,0);
+INSERT INTO "shares" VALUES('limited:default',1,1,0);
+INSERT INTO "shares" VALUES('obsolete:default',0,1,0);
+INSERT INTO "shares" VALUES('report:default',1,1,0);
+INSERT INTO "shares" VALUES('retried:default',0,1,0);
+INSERT INTO "shares" VALUES('retried:default',1,1,0);
+INSERT INTO "shares" VALUES('stopped:default',1,1,0);
+CREATE INDEX misses ON runs(job, tick_ms) WHERE state = 'missed';
+CREATE TRIGGER count_insert AFTER INSERT ON runs BEGIN 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_update AFTER UPDATE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); 
+            INSERT OR IGNORE INTO shares VALUES(new.job, new.is_failure, 0, 0);
+            UPDATE shares SET size = size + new.size WHERE (job, is_failure) = (new.job, new.is_failure);
+         END;
+CREATE TRIGGER count_delete AFTER DELETE ON runs BEGIN UPDATE shares SET size = size - old.size WHERE (job, is_failure) = (old.job, old.is_failure); END;
+COMMIT;
