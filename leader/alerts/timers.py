@@ -17,7 +17,7 @@ LATE_START_MINUTES = 5
 MAX_HIDDEN_MINUTES = 1
 """How long a timer outlasts a reload or rescan that hides its problem. After that, it may be a new one."""
 
-ProblemKey = tuple[str, ...]
+type ProblemKey = tuple[str, ...]
 
 
 class ProblemTimer(NamedTuple):

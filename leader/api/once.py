@@ -32,7 +32,7 @@ from leader.model.stop_causes import StopCause
 DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
 MAX_DURATION_S = 2**31
 MAX_EXIT_CODE = 255
-Overlap = Literal["allow", "skip"]
+type Overlap = Literal["allow", "skip"]
 """Whether a run may start while the previous one is still running on any node."""
 
 

@@ -13,7 +13,7 @@ from typing import Self
 from leader.api.transport import keep_from_children
 from leader.errors import UsageError
 
-LockPath = str | os.PathLike[str]
+type LockPath = str | os.PathLike[str]
 
 
 class ProcessLock:

@@ -1,9 +1,9 @@
 """A child process whose exit the event loop can await.
 
-asyncio's own subprocesses do not fit. On Python 3.11, and on kernels without pidfds, each has a thread that
-does not block signals. For example, the agent reloads while its crontab scanner runs. It kills the scanner,
-blocks SIGHUP and closes the event loop, which restores the signal's default action. If the scanner's thread
-has not ended yet, the kernel delivers a second SIGHUP to that thread, and the agent dies.
+asyncio's own subprocesses do not fit. Without `os.pidfd_open`, as in conda-forge's Python, each has a thread
+that does not block signals. For example, the agent reloads while its crontab scanner runs. It kills the
+scanner, blocks SIGHUP and closes the event loop, which restores the signal's default action. If the scanner's
+thread has not ended yet, the kernel delivers a second SIGHUP to that thread, and the agent dies.
 """
 
 import asyncio

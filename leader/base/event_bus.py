@@ -7,8 +7,8 @@ from collections.abc import Callable
 from leader.base import clock
 from leader.base.logs import log
 
-AgentEvent = dict[str, object]
-EventListener = Callable[[AgentEvent], None]
+type AgentEvent = dict[str, object]
+type EventListener = Callable[[AgentEvent], None]
 MAX_RECENT_EVENTS = 200
 
 

@@ -154,7 +154,5 @@ def draw_frames(runner: DemoChapterRunner, seconds: float) -> None:
     started = clock.now_ns()
     with Live(render_frame(runner.frame()), console=Console(), auto_refresh=False, screen=True) as display:
         while runner.error is None and not (seconds and elapsed_ms(started) > seconds * SECOND_MS):
-            # Do not wait in `Thread.join`: in Python 3.11, Ctrl-C there marks the thread as finished.
-            # The cleanup would then run beside a chapter that still starts processes.
             time.sleep(FRAME_S)
             display.update(render_frame(runner.frame()), refresh=True)

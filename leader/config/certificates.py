@@ -49,7 +49,7 @@ def client_context(
         context = ssl.create_default_context(cafile=trusted or None)
     except OSError as error:
         raise TlsFileError(key, trusted, _unreadable(error)) from error
-    # The chain and host name are still verified. Python 3.13 would also reject a CA certificate that
+    # The chain and host name are still verified. Python's default would also reject a CA certificate that
     # lacks an RFC 5280 extension, as many manually created ones do.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if pinned_file:

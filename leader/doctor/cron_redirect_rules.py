@@ -31,7 +31,7 @@ from leader.jobs.crontab.guarded_lines import (
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
-ShellCommand = SimpleShellCommand | CompoundShellCommand
+type ShellCommand = SimpleShellCommand | CompoundShellCommand
 TRUNCATING_REDIRECT = re.compile(r"(?:\d*>\|?+|&>)(?![>&])(?P<file>.+)")
 BASH_TRUNCATING_REDIRECT = re.compile(r">&(?!\d*-?$)(?P<file>.+)")
 """Under dash, `>& FILE` is a syntax error, which another rule reports."""

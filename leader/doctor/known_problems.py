@@ -16,7 +16,7 @@ from leader.problems.model import Problem
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.server_faults import SILENT_KINDS
 
-Matcher = Callable[[DoctorFinding, Problem], bool]
+type Matcher = Callable[[DoctorFinding, Problem], bool]
 
 
 class Restatement(NamedTuple):

@@ -34,7 +34,7 @@ BATCH_DELAY_S = 0.02
 MAX_PENDING = 1000
 """Bounds memory use if a server publishes without end."""
 
-ReceivedNotification = tuple[str, PublishedLeaseRecord]
+type ReceivedNotification = tuple[str, PublishedLeaseRecord]
 """A Redis server's name and the notification that it published."""
 
 

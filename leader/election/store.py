@@ -218,7 +218,7 @@ def directory_id(path: Path) -> str:
     return f"{status.st_dev}:{status.st_ino}"
 
 
-TermWrittenCallback = Callable[[str, int, TermPersistenceError | None], None]
+type TermWrittenCallback = Callable[[str, int, TermPersistenceError | None], None]
 """Called on the event loop with the election, the term, and the error if saving failed."""
 
 DEFERRED_WRITE_DELAY_S = 0.2

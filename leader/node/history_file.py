@@ -27,7 +27,7 @@ MAX_PARSED_LINES = 5000
 MAX_READ_BYTES = 2_000_000
 """Only this much of the file's end is read, for the same reason. A full history of usual lines is shorter."""
 
-HistoryLine = Mapping[str, object]
+type HistoryLine = Mapping[str, object]
 
 
 class LeadershipHistoryFile:

@@ -30,7 +30,7 @@ NO_CRONTAB_REMEDY = (
 )
 OTHER_CRONTAB_REMEDY = "install the same crontab on all candidates, in the same time zone"
 
-Fault = tuple[str, str]
+type Fault = tuple[str, str]
 """A message and its remedy."""
 
 

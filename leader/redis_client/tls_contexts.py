@@ -14,10 +14,10 @@ from leader.config.certificates import TlsFileError, client_context
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.problems import RedisTlsFileError
 
-_Paths = tuple[str, ...]
-_Key = tuple[_Paths, bool]
+type _Paths = tuple[str, ...]
+type _Key = tuple[_Paths, bool]
 """The files, and whether the server's certificate is verified."""
-_FileVersions = tuple[tuple[int, ...] | None, ...]
+type _FileVersions = tuple[tuple[int, ...] | None, ...]
 
 _contexts: dict[_Key, tuple[_FileVersions, ssl.SSLContext]] = {}
 _building = threading.Lock()

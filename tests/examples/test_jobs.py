@@ -22,9 +22,7 @@ pytestmark = [
 
 def run_on_all_nodes(agents: Cluster, path: str, words: Mapping[str, object]) -> list[ProcessResult]:
     """Run the example's documented command on all nodes at once."""
-    line = documented_command(
-        path, words
-    )  # not in the threads: Python 3.11 cannot parse in two of them at once
+    line = documented_command(path, words)
     with ThreadPoolExecutor() as pool:
         return list(pool.map(lambda node: shell(node, line), agents.nodes.values()))
 

@@ -9,7 +9,6 @@ sort and to the server's hash order, so there is no single correct result to com
 import itertools
 from dataclasses import dataclass, replace
 from random import Random
-from typing import TypeVar
 
 from leader.election.rules.calls import (
     MAX_TERM,
@@ -33,8 +32,6 @@ from leader.model.runs import RunRecord, RunState
 from tests.integration.sequences import ServerFault
 from tests.simulation.instance import ModelInstance
 from tests.simulation.jobs_instance import StoredRun
-
-T = TypeVar("T")
 
 JOB_WEIGHTS = {"report": 20, "mail": 2, "backup": 1, "sync": 1, "clean": 1}
 """One job gets most requests, so that it reaches the limit on runs."""
@@ -213,5 +210,5 @@ class JobsSequence:
     def _chance(self, probability: float) -> bool:
         return self._random.random() < probability
 
-    def _pick(self, weights: dict[T, int]) -> T:
+    def _pick[T](self, weights: dict[T, int]) -> T:
         return self._random.choices(list(weights), list(weights.values()))[0]

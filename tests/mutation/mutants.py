@@ -66,7 +66,7 @@ def _own_nodes(node: ast.AST, parent: ast.AST | None) -> Iterator[tuple[ast.AST,
     """Yield a statement and its expressions, each with its parent, but not the statements nested in it."""
     yield node, parent
     for child in ast.iter_child_nodes(node):
-        # Before Python 3.12, the positions within an f-string are unreliable. A pattern allows no expression.
+        # An f-string only builds a text, and a pattern allows no expression.
         if not isinstance(child, ast.stmt | ast.JoinedStr | ast.pattern):
             yield from _own_nodes(child, node)
 

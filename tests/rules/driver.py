@@ -7,7 +7,6 @@ disks (term, holders) succeed automatically unless the test makes them fail.
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from random import Random
-from typing import TypeVar
 
 from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.calls import (
@@ -19,9 +18,7 @@ from leader.election.rules.calls import (
     LeaseRequest,
     LeaseState,
     LeaseVerdict,
-    ObserveLease,
     QuorumCompatibilityKey,
-    ReleaseLease,
     RenewLease,
     ResumeLease,
     TakeLease,
@@ -56,9 +53,6 @@ CONFIGURATION = QuorumCompatibilityKey(1, "the list", LEASE_MS)
 IDENTITY = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), CONFIGURATION)
 OTHER = LeaseHolder("b", "b-1", 7)
 """The holder for records that belong to another node."""
-
-Op = TypeVar("Op", ObserveLease, TakeLease, RenewLease, ResumeLease, ReleaseLease)
-EffectT = TypeVar("EffectT", bound=ElectorEffect)
 
 
 def fresh(sequence: int = 1, *, process: str = "", term: int = 0) -> LeaseRecord:
@@ -249,7 +243,7 @@ class Driver:
         """Return the latest request to the instance."""
         return next(asked for asked in reversed(self.asked) if asked.instance == instance)
 
-    def calls(self, kind: type[Op], instance: str | None = None) -> list[SentRequest]:
+    def calls(self, kind: type[LeaseOperation], instance: str | None = None) -> list[SentRequest]:
         """Return the requests of one kind to one or all instances, oldest first."""
         return [
             asked
@@ -257,7 +251,7 @@ class Driver:
             if isinstance(asked.call.operation, kind) and instance in (None, asked.instance)
         ]
 
-    def operations(self, kind: type[Op], instance: str | None = None) -> list[Op]:
+    def operations[Op: LeaseOperation](self, kind: type[Op], instance: str | None = None) -> list[Op]:
         """Return the operations of the requests that `calls` selects."""
         return [
             asked.call.operation
@@ -265,7 +259,7 @@ class Driver:
             if isinstance(asked.call.operation, kind)
         ]
 
-    def did(self, kind: type[EffectT]) -> list[EffectT]:
+    def did[EffectT: ElectorEffect](self, kind: type[EffectT]) -> list[EffectT]:
         """Return the effects of one kind, oldest first."""
         return [effect for effect in self.effects if isinstance(effect, kind)]
 

@@ -4,14 +4,10 @@ No `leader run` starts meanwhile. A cancelled or refused drain has no lasting ef
 checks that scheduled runs still start.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from tests.simulation.agent import Agent
+lazy from tests.simulation.agent import Agent
 
 
 class DrainChecker:

@@ -3,18 +3,13 @@
 A hook's effects outlive the agent, so state is tracked per disk rather than per process.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from leader.election.rules.coordinator import RunLeadershipHooks
 from tests.simulation.machine import Disk
-
-if TYPE_CHECKING:
-    from tests.simulation.agent import Agent
+lazy from tests.simulation.agent import Agent
 
 
 @dataclass(slots=True)

@@ -3,12 +3,9 @@
 They use the agents' effects, requests and responses, never an elector's internal state.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from leader.election.rules.calls import (
     LeaseHolder,
@@ -37,9 +34,7 @@ from tests.simulation.machine import Disk
 from tests.simulation.preferences import PreemptionChecker
 from tests.simulation.server import IMPLAUSIBLE_TERM, Server
 from tests.simulation.timeline import LEASE_NS, Timeline
-
-if TYPE_CHECKING:
-    from tests.simulation.agent import Agent
+lazy from tests.simulation.agent import Agent
 
 
 class InvariantViolation(Exception):

@@ -4,19 +4,15 @@ This simulates the agent's guards and runs, and `leader step-down --drain` clien
 real agent's `drain` decides when a drain is complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from leader.election.rules.drains import Drain
 from leader.election.shutdown import drain
 from tests.simulation.drains import DrainChecker
 from tests.simulation.timeline import Timeline
-
-if TYPE_CHECKING:
-    from tests.simulation.agent import Agent
+lazy from tests.simulation.agent import Agent
 
 
 class Workload:

@@ -15,7 +15,7 @@ class Authority:
         self.directory = directory
         self.ca_file = directory / f"{name}.pem"
         self._key = directory / f"{name}.key"
-        usage = "-addext keyUsage=keyCertSign"  # required by strict verification, the default in Python 3.13
+        usage = "-addext keyUsage=keyCertSign"  # required by strict verification, Python's default
         openssl(
             f"req -x509 {NEW_KEY} {usage} -days 2 -keyout {self._key} -out {self.ca_file} -subj /CN={name}"
         )

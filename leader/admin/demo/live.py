@@ -150,7 +150,7 @@ class DemoChapterRunner:
         )
 
 
-StatusByNode = dict[str, dict[str, Any] | None]
+type StatusByNode = dict[str, dict[str, Any] | None]
 
 
 def _node_line(node: DemoNode, status: dict[str, Any] | None) -> DemoNodeRow:

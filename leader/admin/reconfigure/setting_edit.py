@@ -15,7 +15,7 @@ from leader.admin.setup.toml_edit import normalize, replace_key, restore_line_en
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.errors import Refused
 
-Document = dict[str, Any]
+type Document = dict[str, Any]
 
 
 def parse_document(text: str) -> Document:

@@ -16,7 +16,7 @@ from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.config.keys import COMMANDS, SECTIONS, ConfigKeyDoc
 from leader.errors import UsageError
 
-KeyPath = Sequence[str]
+type KeyPath = Sequence[str]
 """A key's tables and its name, such as `("elections", "reports", "priority")`."""
 
 

@@ -57,7 +57,7 @@ OPENSSL = (
 )
 EXTENSIONS = "[req]\ndistinguished_name=who\n[who]\n[own]\nbasicConstraints=critical,CA:FALSE\n"
 
-SetupFiles = Mapping[str, str]
+type SetupFiles = Mapping[str, str]
 
 
 def render_configuration(

@@ -12,7 +12,7 @@ from leader.config.jobs_tables import merge_jobs_tables
 
 STEP_KEYS = ("instances", "lease", "generation", "previous")
 
-QuorumStep = Mapping[str, Any]
+type QuorumStep = Mapping[str, Any]
 """The TOML values of `STEP_KEYS`. Omitted keys have their defaults."""
 
 

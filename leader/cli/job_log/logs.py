@@ -245,7 +245,7 @@ def _explain_silence(
     if page.unlogged == UnloggedOutput.TERMINAL:
         return "it wrote to a terminal, which is not stored"
     redirections = [output_redirections(job) for job in jobs]
-    if targets := [target for found in redirections for target in found or ()]:
+    if targets := [*(found or ()) for found in redirections]:
         return f"its crontab line redirects output to {' and '.join(targets)} on {node}"
     if page.unlogged:
         return f"it is redirected to a file or pipe on {node}, which is not stored"

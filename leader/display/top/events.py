@@ -21,7 +21,7 @@ from leader.model.cluster_state import parse_utc
 from leader.model.server_hosts import ServerHosts
 from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
-StreamEvent = Mapping[str, Any]
+type StreamEvent = Mapping[str, Any]
 """An event from the agent's stream."""
 PLANNED_CAUSES: dict[str, str] = {
     LeadershipEndCause.HANDED_OVER: "an operator asked for it",

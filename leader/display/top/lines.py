@@ -13,7 +13,7 @@ from leader.display.terminal import fit_cell, truncate
 
 WRAP_CONSOLE = Console()
 MIN_SHORTENED_WIDTH = 8
-ScreenLine = tuple[StyledText, ...]
+type ScreenLine = tuple[StyledText, ...]
 """Adjacent cells without separators."""
 
 

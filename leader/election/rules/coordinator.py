@@ -61,7 +61,7 @@ class RunLeadershipHooks:
 
 
 MemberEvent = ElectorEvent | HooksEnded | ElectionWithdrawn
-MemberEffect = ElectorEffect | RunLeadershipHooks
+type MemberEffect = ElectorEffect | RunLeadershipHooks
 
 
 class NodeElectionCoordinator:

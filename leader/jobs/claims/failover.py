@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from leader.election.rules.calls import LeaseRecord, LeaseState, run_id_of
 from leader.election.rules.events import Instant
 
-RegistrationLookup = Callable[[str, str], Instant | None]
+type RegistrationLookup = Callable[[str, str], Instant | None]
 """Gets a node and a server's run ID. Returns when the node last registered, if it reaches that server."""
 
 

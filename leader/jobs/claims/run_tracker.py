@@ -28,8 +28,8 @@ from leader.model.runs import ENDED, FINISHED_STATES, RunRecord, RunState, shown
 RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
 
-Unregister = Callable[[], None]
-RunListener = Callable[[tuple[RunRecord, ...], Instant], None]
+type Unregister = Callable[[], None]
+type RunListener = Callable[[tuple[RunRecord, ...], Instant], None]
 
 
 @dataclass(slots=True)

@@ -17,7 +17,7 @@ from leader.model.job_history import JobHistoryEntry
 from leader.model.run_details import MAX_ATTEMPTS
 from leader.model.runs import RunRecord, RunState
 
-RunHandler = Callable[[RunRecord, JsonRequestBody], HttpResponse]
+type RunHandler = Callable[[RunRecord, JsonRequestBody], HttpResponse]
 
 
 def handle_run_request(

@@ -18,7 +18,7 @@ MAX_OWNER_DISABLES = MAX_JOBS * 3 // 4
 """With ever new job names, an owner could otherwise fill the table, and evict an administrator's disable."""
 MIN_PRUNED_RUNS = 100
 
-RunKey = tuple[JobKey, str]
+type RunKey = tuple[JobKey, str]
 """A job and a run ID. Clients choose the ID, so it identifies no run by itself."""
 
 

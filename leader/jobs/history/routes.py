@@ -33,10 +33,10 @@ from leader.model.node_groups import NODE_GROUPS_QUERY, with_node_groups
 
 MAX_MATCHES, MAX_SIMILAR_NAMES, MIN_SIMILARITY = 5, 3, 0.6
 MAX_CANDIDATES = 10
-JobAction = Callable[
+type JobAction = Callable[
     [JobManagementService, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
 ]
-AllJobsAction = Callable[[JobManagementService, JsonRequestBody, PeerCredentials], Awaitable[object]]
+type AllJobsAction = Callable[[JobManagementService, JsonRequestBody, PeerCredentials], Awaitable[object]]
 
 
 class JobListRoutes:

@@ -33,7 +33,7 @@ MAX_JOBS_FOR_NEW_PERSONAL_LINE = MAX_LINES // 2
 MAX_WATCHED_FOR_PERSONAL_LINE = MAX_LINES // 8
 """With more running jobs, a personal line's run ends at its start. Each takes a file descriptor."""
 
-LineHandler = Callable[[JobClaimRequest, PeerCredentials], HttpResponse]
+type LineHandler = Callable[[JobClaimRequest, PeerCredentials], HttpResponse]
 
 
 class LineClaimService:

@@ -25,7 +25,7 @@ from leader.problems.unstarted_runs import NO_EXIT_CODE
 
 UNKNOWN_TIMEOUT_NS = 2 * MINUTE_NS
 """How long a parent's run may be unknown: its call may be slow, or its agent may be restarting."""
-LateRunForecaster = Callable[[JobKey], LateRunForecast | None]
+type LateRunForecaster = Callable[[JobKey], LateRunForecast | None]
 
 
 class ParentWait:

@@ -50,7 +50,7 @@ async def main():
 {indent(body, " " * 12)}
     finally:
         if os.getpid() != parent:
-            os._exit(0)  # on Python 3.15, a forked child that returns to the event loop hangs
+            os._exit(0)  # a forked child that returns to the event loop hangs
 
 asyncio.run(main())
 """
