@@ -8,20 +8,11 @@ import gzip
 import shutil
 import sys
 from datetime import UTC, datetime
-from email.parser import HeaderParser
+from importlib.metadata import PackageMetadata, PathDistribution
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
-from common import (
-    LAUNCHER_CRONTAB,
-    NEEDRESTART_HOOK,
-    NEEDRESTART_SETTINGS,
-    PACKAGING,
-    PREFIX,
-    maintainer,
-    run,
-    source_date,
-)
+from common import CONFIGURATION_FILES, LIBRARIES, PACKAGING, PREFIX, copy, maintainer, run, source_date
+from formats import render
 from version import PROJECT, build_version
 
 COMMANDS = ("leader", "leader-once")
@@ -34,19 +25,13 @@ GUIDE = (
     *("tests/benchmarks/*.md", "tests/benchmarks/results.svg"),
 )
 """Documentation included in the package."""
-COPYRIGHT = """\
-leader is distributed under the MIT licence:
-
-{licence}
-/{prefix} also contains the following Python packages. Their licences are in their .dist-info
-directories; the Apache licence is also in /usr/share/common-licenses/Apache-2.0.
-
-{packages}
-"""
 
 
-def add_files(root: Path, packages: Path, kind: str) -> None:
-    """Stage the command, the units, manual pages, completions and documents."""
+def add_files(root: Path, kind: str) -> None:
+    """Stage the command, the units, manual pages, completions and documents.
+
+    The parent of `root` serves as scratch space.
+    """
     (root / "etc/leader").mkdir(parents=True)
     (root / "usr/bin").mkdir(parents=True)
     # These must be copies. With a link, SELinux would use the target's label, which is that of a library.
@@ -54,10 +39,9 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
     for name in COMMANDS:
         shutil.copy(root / PREFIX / "bin" / name, root / "usr/bin")
     shutil.copy(PACKAGING / "systemd/hold", root / PREFIX / "hold")
-    copy(PACKAGING / "cron/leader-catch-up", (root / LAUNCHER_CRONTAB).parent)
-    for target in (root / NEEDRESTART_HOOK, root / NEEDRESTART_SETTINGS):
-        copy(PACKAGING / "needrestart" / target.name, target.parent)
-    (root / NEEDRESTART_HOOK).chmod(0o755)  # needrestart ignores a hook that is not executable
+    for path, source in CONFIGURATION_FILES.items():
+        (root / path).parent.mkdir(parents=True)
+        shutil.copy(PACKAGING / source, root / path)
     for unit in (PACKAGING / "systemd").iterdir():
         if unit.suffix in UNIT_SUFFIXES:
             copy(unit, root / "usr/lib/systemd/system")
@@ -68,9 +52,8 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
     for file in (PACKAGING / "systemd/drop-ins").iterdir():
         copy(file, documents / "examples/systemd")
     run(sys.executable, "-m", "leader", "config", "init", "--config", documents / "examples/leader.toml")
-    (documents / "copyright").write_text(copyright_of(packages))
-    with TemporaryDirectory() as scratch:
-        add_pages(root, kind, Path(scratch))
+    (documents / "copyright").write_text(copyright_of(root / LIBRARIES))
+    add_pages(root, kind, root.parent)
     if kind == "deb":
         write_compressed(documents / "changelog.gz", (PROJECT / "CHANGELOG.md").read_text())
         write_compressed(documents / "changelog.Debian.gz", debian_changelog())
@@ -108,12 +91,6 @@ def add_pages(root: Path, kind: str, scratch: Path) -> None:
     copy(written["completions"] / "_leader", share / "zsh" / ZSH_DIRECTORIES[kind])
 
 
-def copy(file: Path, folder: Path, name: str = "") -> None:
-    """Copy a file, creating the target directory."""
-    folder.mkdir(parents=True, exist_ok=True)
-    shutil.copyfile(file, folder / (name or file.name))
-
-
 def write_compressed(path: Path, text: str) -> None:
     """Write a reproducible gzip file."""
     path.write_bytes(gzip.compress(text.encode(), compresslevel=9, mtime=0))  # the level that Debian asks for
@@ -121,23 +98,15 @@ def write_compressed(path: Path, text: str) -> None:
 
 def copyright_of(packages: Path) -> str:
     """Return the copyright file, which also lists the licences of the dependencies."""
-    listed = (metadata(folder) for folder in sorted(packages.glob("*.dist-info")))
-    lines = [f"{name} {version}: {licence}" for name, version, licence in listed if name != "leader"]
-    return COPYRIGHT.format(
-        licence=(PROJECT / "LICENSE").read_text(), prefix=PREFIX, packages="\n".join(lines)
-    )
+    found = (PathDistribution(folder).metadata for folder in sorted(packages.glob("*.dist-info")))
+    lines = (f"{each['Name']} {each['Version']}: {licence_of(each)}" for each in found)
+    return render("copyright", licence=(PROJECT / "LICENSE").read_text(), packages="\n".join(lines))
 
 
-def metadata(folder: Path) -> tuple[str, str, str]:
-    """Return the name, version and licence of an installed Python package."""
-    headers = HeaderParser().parsestr((folder / "METADATA").read_text(encoding="utf-8"))
-    classified = [
-        line.split("::")[-1].strip() for line in headers.get_all("Classifier", []) if "License" in line
-    ]
-    licence = (
-        headers["License-Expression"] or ", ".join(classified) or headers["License"] or "see its .dist-info"
-    )
-    return headers["Name"], headers["Version"], licence
+def licence_of(metadata: PackageMetadata) -> str:
+    """Return the licence of an installed Python package."""
+    classified = (line.split(":: ")[-1] for line in metadata.get_all("Classifier", []) if "License" in line)
+    return metadata.get("License-Expression") or ", ".join(classified) or metadata["License"]
 
 
 def debian_changelog() -> str:
