@@ -9,7 +9,7 @@ unset PYTHONDONTWRITEBYTECODE # cached bytecode speeds up the many subprocesses
 unset PYTHONUNBUFFERED        # it would hide a missing flush, which users would meet
 
 # What the stages of .ci/run need. Those of .ci/release add to it.
-base_packages=(apprise busybox-static ca-certificates cron curl e2fsprogs gcc git iproute2 libc6-dev make man-db mandoc mount openssh-client openssh-server openssl passwd procps python3 python3-venv redis-server redis-tools sudo systemd util-linux)
+base_packages=(apprise binutils busybox-static ca-certificates cron curl e2fsprogs gcc git iproute2 libc6-dev make man-db mandoc mount openssh-client openssh-server openssl passwd procps python3 python3-venv redis-server redis-tools sudo systemd util-linux)
 
 make_stage() {
     case $1 in

@@ -48,7 +48,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=15)
     rounds = parser.parse_args().rounds
     with short_directory() as directory:
-        package = build("deb", directory / "new", "--compression=zstd")
+        package = build("deb", directory / "new", "--compression=xz")
         with installed(package) as node:
             report_size(node, package.stat().st_size)
             lead(node, SETTINGS)

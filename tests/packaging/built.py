@@ -23,21 +23,15 @@ def package_to_test(kind: str, factory: pytest.TempPathFactory) -> Path:
 
 
 def build(kind: str, directory: Path, *options: str) -> Path:
-    """Build a package in that directory; uncompressed by default, which saves CPU time."""
+    """Build a package in that directory. It is uncompressed, which saves CPU time."""
     command = [sys.executable, "packaging/build.py", kind, "--to", directory, "--compression=none", *options]
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return Path(done.stdout.strip().splitlines()[-1])
 
 
-def download_locked_wheels(
-    directory: Path, python_version: str | None = None, source: Path = PROJECT
-) -> None:
-    """Download the locked wheels, since test machines have no package index.
-
-    They are for the system's Python, unless `python_version` is given.
-    """
+def download_locked_wheels(directory: Path, python: str = sys.executable, source: Path = PROJECT) -> None:
+    """Download the locked wheels for a Python, since test machines have no package index."""
     locks = [f"--requirement=packaging/lock/{name}.txt" for name in ("build", "runtime")]
-    pip = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3"]
-    target = [f"--python-version={python_version}"] if python_version else []
-    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *target, *locks], source)
+    pip = [sys.executable, "-m", "pip", "--python", python]
+    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *locks], source)

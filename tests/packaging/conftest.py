@@ -8,6 +8,7 @@ import pytest
 
 from tests.e2e.installed import build_once
 from tests.packaging.built import download_locked_wheels, package_to_test
+from tests.packaging.debian import debian_root
 from tests.packaging.installed import installed
 from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
@@ -35,10 +36,7 @@ def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="session")
 def debian13_root() -> Path:
     """Return the Debian 13 root directory, which tests must not modify."""
-    root = Path(os.environ.get("LEADER_TEST_DEBIAN13_DIR") or PROJECT / "build/debian13")
-    if not (root / "etc/debian_version").exists():
-        skip_for(".ci/debian13")
-    return root
+    return debian_root(13)
 
 
 @pytest.fixture(scope="session")

@@ -6,7 +6,6 @@ Local stand-ins replace the base images: Debian 13 with and without Python, and 
 import re
 import shutil
 import subprocess
-import sys
 import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +15,7 @@ from typing import Any
 import yaml
 
 from tests.e2e.installed import run
+from tests.packaging.built import download_locked_wheels
 from tests.packaging.machine import SHARED, Machine, machine
 from tests.support.node import PROJECT
 
@@ -97,7 +97,7 @@ def build_image(booted: Machine) -> None:
     import_base_image(booted, PYTHON_ARCHIVE, python_image)
     copy_working_tree(booted.shared / "project")
     # All nodes use the same image.
-    options = prepare_offline_build(booted, python_image)
+    options = prepare_offline_build(booted)
     booted.do(f"{COMPOSE} --podman-build-args='{options}' build a", within_s=400)
 
 
@@ -107,9 +107,9 @@ def import_base_image(booted: Machine, archive: str, name: str) -> None:
     booted.do(f"podman import --change 'ENV PATH={path}' {archive} {name}", within_s=120)
 
 
-def prepare_offline_build(booted: Machine, python_image: str) -> str:
+def prepare_offline_build(booted: Machine) -> str:
     """Download the wheels, and return the options with which pip and apt work in a build."""
-    download_wheels(booted.shared / "wheels", python_version(booted, python_image))
+    download_locked_wheels(booted.shared / "wheels")
     (booted.shared / "pip.conf").write_text(PIP_CONF)
     options = [
         "--pull=never",
@@ -125,18 +125,6 @@ def copy_working_tree(target: Path) -> None:
     """Copy all source files, so that only the Dockerfile's ignore file selects the build context."""
     ignored = shutil.ignore_patterns(".*", "build", "dist", "__pycache__")
     shutil.copytree(PROJECT, target, symlinks=True, ignore=ignored)
-
-
-def python_version(booted: Machine, image: str) -> str:
-    """Return the version of an image's Python."""
-    return booted.do(f"podman run --rm --network=none {image} python --version").removeprefix("Python ")
-
-
-def download_wheels(directory: Path, version: str) -> None:
-    """Download the locked wheels for a Python version, using the host's pip settings."""
-    locks = [f"--requirement=packaging/lock/{name}.txt" for name in ("build", "runtime")]
-    options = ["--quiet", "--no-deps", f"--python-version={version}", f"--dest={directory}"]
-    run([sys.executable, "-m", "pip", "download", *options, *locks])
 
 
 def import_redis_image(booted: Machine) -> None:

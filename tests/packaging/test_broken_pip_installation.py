@@ -6,10 +6,8 @@ import pytest
 
 from leader import __version__
 from tests.examples.street import connected
-from tests.packaging.built import download_locked_wheels
 from tests.packaging.installed import lead, start_servers, term, wait_until_leader
 from tests.packaging.machine import SHARED, machine
-from tests.packaging.pythons import copy_python
 from tests.packaging.source import (
     CREATE_ENVIRONMENT,
     INSTALL_SERVICE,
@@ -77,16 +75,15 @@ def test_leader_keeps_its_term_in_an_upgrade_but_hands_over_after_its_environmen
 
 
 def test_node_is_repaired_as_advised_after_an_os_upgrade_replaces_python(wheels):
-    """`python3` becomes a real later version, for which the environment has no libraries."""
+    """The environment's `python3.15` becomes another real version, for which it has no libraries."""
     with machine() as node:
         provide_source(node, wheels)
         run_in_source(node, f"{CREATE_ENVIRONMENT}\n{INSTALL_SERVICE}")
         start_servers(node)
         lead(node)
-        node.do(f"ln -sf {copy_python(node, '3.13')} /usr/bin/python3")
-        node.do(f"chmod -R g-w {SHARED}/python3.13")  # as a distribution's is
+        node.do("ln -sf /usr/bin/python3 /opt/leader/bin/python3.15")
         assert not node.succeeds("systemctl restart leader")
-        node.wait_for_log("leader", "Python 3.13 cannot import leader")
+        node.wait_for_log("leader", "cannot import leader")
         for command, code in (("leader is-leader", 3), ("leader health", 3), ("leader-once -c true", 75)):
             result = node.run(command)
             assert (
@@ -94,7 +91,6 @@ def test_node_is_repaired_as_advised_after_an_os_upgrade_replaces_python(wheels)
                 "create the environment /opt/leader again" in result.output + result.stderr,
             ) == (code, True)
 
-        download_locked_wheels(node.shared / "wheels", "3.13")
         node.do("rm -r /opt/leader")
         run_in_source(node, f"{CREATE_ENVIRONMENT}\n{INSTALL_SERVICE}")
         wait_until_leader(node)

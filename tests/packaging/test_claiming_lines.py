@@ -19,7 +19,7 @@ from leader.api.transport import send_request
 from leader.base.clock import now_ns, wall_ms
 from leader.base.durations import MINUTE_MS, SECOND_NS
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
-from tests.packaging.debian13 import debian13_machines
+from tests.packaging.debian import debian_machines
 from tests.packaging.installed import wait_until_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
@@ -246,7 +246,7 @@ def test_lines_claim_and_are_watched_under_cronie_with_bash_on_debian13(
     debian13_root: Path, deb: Path
 ) -> None:
     """Bash replaces itself with the last command of a line."""
-    with debian13_machines(debian13_root, deb, *ADDRESSES[:2]) as nodes:
+    with debian_machines(debian13_root, deb, *ADDRESSES[:2]) as nodes:
         for node in nodes:
             node.do(f"apt-get install cronie {SHARED}/{PACKAGE} && systemctl stop cronie", within_s=TIMEOUT_S)
         assert_lines_claim_and_are_watched(nodes, Cron("cronie", "bash"))

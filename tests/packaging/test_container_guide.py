@@ -35,7 +35,7 @@ def host(podman_root, deb, tmp_path_factory) -> Iterator[Machine]:
         image.import_base_image(booted, image.DEBIAN_ARCHIVE, DOCKERFILE.split()[1])
         image.import_base_image(booted, image.PYTHON_ARCHIVE, PYTHON_LINES.split()[1])
         image.import_redis_image(booted)
-        offline = image.prepare_offline_build(booted, PYTHON_LINES.split()[1])
+        offline = image.prepare_offline_build(booted)
         # Unlike Docker, Podman would add a writable /tmp and a passwd entry.
         like_docker = "--read-only-tmpfs=false --passwd=false --tmpfs /dev/shm:rw,size=64m,mode=1777"
         script = f"""#!/bin/sh

@@ -1,5 +1,6 @@
 """The Debian package from its first installation to its purge, on a machine with systemd and real cron."""
 
+import os
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -8,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from leader.cli.main import COMMANDS
-from tests.packaging.built import build
 from tests.packaging.installed import FILE, installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
+from tests.support.node import PROJECT
 from tests.support.polling import until
 
 pytestmark = [
@@ -131,8 +132,33 @@ def test_upgrade_reloads_and_purge_stops_agent_without_systemd(fresh: Machine) -
 
 @pytest.fixture(scope="module")
 def rebuilt(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A second build of the package, with compression."""
-    return build("deb", tmp_path_factory.mktemp("rebuilt"), "--compression", "gzip")
+    """A second build of the package, by `make deb` in another directory, without any Python on the PATH."""
+    directory = tmp_path_factory.mktemp("rebuilt")
+    source, programs = directory / "source", directory / "bin"
+    shutil.copytree(PROJECT, source, ignore=shutil.ignore_patterns(".venv", "build", "dist", "*_cache"))
+    programs.mkdir()
+    for program in Path("/usr/bin").iterdir():
+        if not program.name.startswith(("python", "micromamba")):
+            (programs / program.name).symlink_to(program)
+
+    def make_deb() -> subprocess.CompletedProcess[str]:
+        options = {"cwd": source, "env": os.environ | {"PATH": str(programs)}, "umask": 0o077}
+        return subprocess.run(["make", "deb"], capture_output=True, text=True, check=False, **options)
+
+    assert "micromamba is required" in make_deb().stderr.splitlines()[0]
+    (programs / "micromamba").symlink_to(shutil.which("micromamba"))
+    result = make_deb()
+    assert result.returncode == 0, result
+    (package,) = source.glob("dist/*.deb")
+    return package
+
+
+@pytest.mark.slow
+@pytest.mark.xdist_group("packages-rebuilt")
+def test_package_is_small_and_needs_no_python(rebuilt: Path) -> None:
+    """An interpreter that is not stripped would exceed this size."""
+    assert rebuilt.stat().st_size <= 22_000_000
+    assert "python" not in subprocess.check_output(["dpkg-deb", "--field", rebuilt, "Depends"], text=True)
 
 
 @pytest.mark.slow
@@ -192,4 +218,5 @@ def test_installation_compiles_all_bytecode(node: Machine) -> None:
     """Running as root rewrites no bytecode. Other users cannot write it, and would compile on every call."""
     node.do("touch /run/before")
     node.do("/usr/lib/leader/bin/python -c 'import leader.cli.main, leader.agent.agent'; leader --version")
+    assert node.do("dpkg --verify leader") == ""
     assert node.do("find /usr/lib/leader -newer /run/before") == ""

@@ -12,7 +12,7 @@ import pytest
 
 from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, PACKAGE, readme_script
-from tests.packaging.debian13 import PYTHON_VERSION, debian13_machines
+from tests.packaging.debian import debian_machines
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_five_minutes import (
     RUN_TIMEOUT_S,
@@ -78,7 +78,7 @@ def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
     debian13_root: Path, deb: Path, variant: Variant
 ) -> None:
     """The steps share one cluster, because each scheduled run takes a minute."""
-    with debian13_machines(debian13_root, deb, *ADDRESSES[:3]) as nodes:
+    with debian_machines(debian13_root, deb, *ADDRESSES[:3]) as nodes:
         for node in nodes:
             install_extra_packages(node, variant)
         follow_quick_start(nodes)
@@ -117,7 +117,7 @@ def test_removal_keeps_the_configuration_and_purge_deletes_it(
     """Reinstalling after the removal restarts both services."""
     install = f"apt-get install {SHARED}/{PACKAGE}"
     list_files = "find /etc /run /usr/bin /usr/lib /usr/share /var/lib -name 'leader*'"
-    with debian13_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
+    with debian_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
         install_extra_packages(node, variant)
         files_before = node.do(list_files)
         node.do(install, within_s=INSTALL_TIMEOUT_S)
@@ -168,9 +168,8 @@ def follow_quick_start(nodes: list[Machine]) -> None:
 
 
 def assert_running_programs(node: Machine, variant: Variant) -> None:
-    """Assert that the node is Debian 13, and runs its Python and the variant's cron and server."""
+    """Assert that the node is Debian 13, and runs the variant's cron and server."""
     assert node.do(". /etc/os-release; echo $ID $VERSION_ID") == "debian 13"
-    assert package_of_service(node, "leader") == f"python{PYTHON_VERSION}-minimal"
     assert package_of_service(node, variant.cron) == variant.cron
     assert node.do("pgrep --count --parent 1 --exact 'crond?'") == "1"
     assert package_of_service(node, "leader-redis") == variant.server_package

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines
-from tests.packaging.debian13 import debian13_machines
+from tests.packaging.debian import debian_machines
 from tests.packaging.installed import lead
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
@@ -153,7 +153,7 @@ def test_drain_waits_for_the_jobs_of_busybox(deb: Path) -> None:
 @pytest.mark.parametrize("cron", ["cron", "cronie"])
 def test_drain_waits_on_debian13(debian13_root: Path, deb: Path, cron: str) -> None:
     """The cron's package and its unit have the same name."""
-    with debian13_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
+    with debian_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
         node.do(f"apt-get install {cron} {SHARED}/{PACKAGE} && systemctl stop {cron}", within_s=TIMEOUT_S)
         install_lines(node, has_system_crontabs=True)
         assert_drain_waits_for_cron_jobs(node, f"systemctl start {cron}")

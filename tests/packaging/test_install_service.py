@@ -21,7 +21,7 @@ from tests.support.pages import blocks
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.xdist_group("packages-install-service"),
-    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "redis-check-rdb"),
+    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "redis-check-rdb", "micromamba"),
     pytest.mark.timeout(900),
 ]
 (REMOVE,) = blocks("sh", "Removing")
@@ -64,8 +64,8 @@ def refusal(node, command=INSTALL_SERVICE):
         "/opt/leader/pyvenv.cfg",
         "/opt/leader/share/leader/systemd/leader.service",
         f"{LIBRARIES}/redis/__pycache__/client.*.pyc",
-        "/usr/bin/python3",
-        "/usr/lib/python3.*/json/decoder.py",
+        "/usr/bin/python3.15",
+        "/opt/python3.15/lib/python3.15/json/decoder.py",
         "/srv/listed",
         "/srv/imported",
     ],
@@ -93,15 +93,14 @@ def test_environment_in_roots_home_is_refused_with_commands_that_work(node):
 
 
 def test_advice_names_a_free_directory_and_a_python_that_is_new_enough(node):
-    """/opt is not root's, and `python3` refuses as a version before 3.11 would."""
-    node.do("ln -sf $(realpath /usr/bin/python3) /opt/leader/bin/python3; chown nobody /opt")
-    node.do("mv /usr/bin/python3 /run; ln -s /bin/false /usr/bin/python3")
+    """/opt is taken by an environment that is not root's, and the system's Python is too old."""
+    node.do("chown nobody /opt/leader")
     try:
         advice = refusal(node).partition("instead: ")[2]
-        assert re.match(r"umask 022 && /usr/bin/python3\.\d+ -m venv /usr/local/leader ", advice)
+        assert advice.startswith("umask 022 && /usr/bin/python3.15 -m venv /usr/local/leader ")
         assert "runs from /usr/local/leader" in run_in_source(node, advice)
     finally:
-        node.do("chown root /opt; mv /run/python3 /usr/bin; rm -rf /usr/local/leader")
+        node.do("rm -rf /usr/local/leader")
 
 
 def test_environment_that_only_roots_group_can_change_is_refused_with_a_chmod_that_works(node):

@@ -17,7 +17,7 @@ import pytest
 from leader.base.clock import wall_ms
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.packaging.bare import ADDRESSES, PACKAGE
-from tests.packaging.debian13 import debian13_machines
+from tests.packaging.debian import debian_machines
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_debian13 import INSTALL_TIMEOUT_S, api_document
 from tests.support.polling import until
@@ -274,7 +274,7 @@ def miss_the_runs(node: Machine, probes: tuple[Probe, ...], clock: WallClock) ->
 )
 def probed(request: pytest.FixtureRequest, debian13_root: Path, deb: Path) -> Iterator[ProbedMachine]:
     """Yield a machine on which each probe has been due on schedule, and late."""
-    with debian13_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
+    with debian_machines(debian13_root, deb, ADDRESSES[0]) as (node,):
         machine = ProbedMachine(node, request.param)
         node.do(f"apt-get install {SHARED}/{PACKAGE} && systemctl stop cron", within_s=INSTALL_TIMEOUT_S)
         install_cron(node, machine.cron)

@@ -31,12 +31,6 @@ $nrconf{blacklist_mappings} = [grep { !/tmp/ } @{$nrconf{blacklist_mappings}}];
 # The redis@ units stand for servers on other machines.
 $nrconf{blacklist_rc} = [qr(^redis@), qr(^systemd)];
 """
-REMOVE_MOUNT_NAMESPACE = (
-    "grep -vE '^(Protect|Private)' /lib/systemd/system/leader.service > /etc/systemd/system/leader.service"
-)
-"""The same prefix keeps needrestart from recognizing a sandboxed Python. A real machine has no prefix."""
-SCRIPT_AGE_TOLERANCE_S = 2
-"""needrestart accepts a script that is this much newer than its process."""
 WORKER = """\
 #!/bin/sh
 trap 'echo stopping; until [ -e /run/task-done ]; do sleep 0.2; done; echo finished; exit' TERM
@@ -146,12 +140,12 @@ def assert_events_for_a_lease(node: Machine, *events: str) -> None:
     wait_until_leader(node)
 
 
-def test_new_libssl_reloads_the_agent_and_keeps_the_term_and_the_task(host: Machine) -> None:
+def test_new_library_reloads_the_agent_and_keeps_the_term_and_the_task(host: Machine) -> None:
     """The agent then has the new library."""
     start_worker(host)
     host.wait_for_log("worker", "started")
     before = term(host)
-    replace_library(host, "libssl.so.3")
+    replace_library(host, "libz.so.1")
     assert outdated_units(host) == {"leader"}
 
     run_needrestart(host)
@@ -165,7 +159,7 @@ def test_invalid_configuration_leaves_the_agent_leading_and_listed(host: Machine
     """The hook prints the remedy, and the next run after the repair reloads the agent."""
     before = term(host)
     host.do(f"echo nonsense = 1 >> {FILE}")
-    replace_library(host, "libssl.so.3")
+    replace_library(host, "libz.so.1")
     assert "fix the errors from 'leader config check'" in run_needrestart(host)
     assert host.succeeds("leader is-leader")
     assert outdated_units(host) == {"leader"}
@@ -178,18 +172,28 @@ def test_invalid_configuration_leaves_the_agent_leading_and_listed(host: Machine
 
 
 def test_upgrade_of_leader_leaves_nothing_to_restart(host: Machine) -> None:
-    """Without the package's setting, needrestart lists the reloaded agent and each unit with a guard."""
-    host.do(REMOVE_MOUNT_NAMESPACE)
-    lead(host)
+    """Without the package's setting, needrestart lists each unit with a guard."""
     host.do("systemd-run --unit=backup leader once backup -- sleep 600")
     host.do("systemd-run --unit=report /usr/bin/leader-once -c 'sleep 600'")
-    time.sleep(2 * SCRIPT_AGE_TOLERANCE_S)
+    until(lambda: host.run("pgrep --count --exact --full 'sleep 600'").output == "2\n", "both jobs run")
 
     host.do(f"dpkg --install {SHARED}/leader.deb", within_s=TIMEOUT_S)
-    host.wait_for_log("leader", "agent starts", count=3)
+    host.wait_for_log("leader", "agent starts", count=2)
     assert outdated_units(host) == set()
     host.do(f"rm {SETTINGS}")
-    assert outdated_units(host) == {"leader", "backup", "report"}
+    assert outdated_units(host) == {"backup", "report"}
+
+
+def test_upgrade_with_another_python_lists_the_guards_that_run_the_old_one(host: Machine) -> None:
+    """The installed interpreter is made to differ from that of the package."""
+    python = "/usr/lib/leader/base/bin/python"
+    host.do(f"cp {python} {python}.old && echo >> {python}.old && mv {python}.old {python}")
+    host.do("systemd-run --unit=backup leader once backup -- sleep 600")
+    until(lambda: host.succeeds("pgrep --exact --full 'sleep 600'"), "the job runs")
+    host.do(f"dpkg --install {SHARED}/leader.deb", within_s=TIMEOUT_S)
+    host.wait_for_log("leader", "agent starts", count=2)
+    assert outdated_units(host) == {"backup"}
+    host.do(f"cmp {python} {python}3.15")
 
 
 def test_hook_during_a_reload_keeps_the_term_and_the_task(host: Machine) -> None:

@@ -28,16 +28,31 @@ from tests.packaging.source import (
     run_in_source,
     start_listed_servers,
 )
-from tests.support.pages import blocks
+from tests.support.node import PROJECT
+from tests.support.pages import blocks, blocks_of
 from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "redis-server", "cron", "git"),
+    pytest.mark.needs(
+        "root", "systemctl", "unshare", "nsenter", "ip", "redis-server", "cron", "git", "micromamba"
+    ),
     pytest.mark.timeout(900),
 ]
 (REMOVE,) = blocks("sh", "Removing")
 INSTALL_ALONE = f"{CREATE_ENVIRONMENT}\n{INSTALL_SERVICE}"
+APPLICATION = """\
+import asyncio, leader
+print(leader.__version__)
+client = leader.Client(timeout=20)
+with client.run_while_leader() as lead:
+    print("leads in", lead.term)
+for _ in range(2):
+    with client.once("report") as run:
+        if run:
+            print("runs")
+print("agent", asyncio.run(leader.AsyncClient(timeout=20).status())["version"])
+"""
 COMMIT = "git init -q; git add .; git -c user.name=test -c user.email=test@localhost commit -qm test"
 
 
@@ -146,20 +161,53 @@ def test_agent_restarts_from_a_new_environment_unless_its_configuration_is_inval
     assert "was restarted" not in node.do(install)
 
 
-def test_upgrade_from_the_previous_release_replaces_its_files_and_keeps_the_term(node):
-    """Every unit and crontab has changed since."""
+def provide_previous_release(node: Machine) -> None:
+    """Put its source beside today's, with the wheels for the system's Python, which is too old for that."""
     (node.shared / "old").mkdir()
-    download_locked_wheels(node.shared / "wheels", source=extract_release(node.shared / "old"))
-    run_in_source(node, f"cd ../old/source\n{INSTALL_ALONE}")
+    download_locked_wheels(node.shared / "wheels", "/usr/bin/python3", extract_release(node.shared / "old"))
+
+
+def test_changelog_steps_move_the_previous_release_to_the_new_python_and_keep_its_data(node):
+    """Every unit and crontab has changed since. The usual steps fail with a message, and break nothing."""
+    provide_previous_release(node)
+    run_in_source(node, f"cd ../old/source\n{INSTALL_ALONE.replace('python3.15', 'python3')}")
     start_servers(node)
     lead(node)
     wait_for_version(node, PREVIOUS_VERSION)
-    old_term = term(node)
+    daily = "leader once daily --gap 24h -- echo ran 2>/dev/null"
+    assert node.do(daily) == "ran"
     node.do(f"echo '# newer' | tee -a {SOURCE}/packaging/systemd/leader* {SOURCE}/packaging/cron/*")
-    assert "Kept" not in run_in_source(node, UPGRADE)
+    assert "requires Python 3.15" in node.run(f"set -e; exec 2>&1; cd {SOURCE}\n{UPGRADE}").output
+    wait_for_version(node, PREVIOUS_VERSION)
+
+    (steps,) = (block.text for block in blocks_of(PROJECT / "CHANGELOG.md") if "0.11.0" in block.headings)
+    assert "Kept" not in run_in_source(node, steps)
     wait_for_version(node, __version__)
-    assert term(node) == old_term
+    assert node.do(f"readlink /proc/{node.shown('leader', 'MainPID')}/exe").endswith("/bin/python3.15")
+    assert node.do(daily) == ""
     assert_all_units_work(node)
+
+
+def test_library_of_the_previous_release_works_on_an_older_python_beside_the_new_agent(node, deb):
+    """It is installed as the manual says."""
+    provide_previous_release(node)
+    (install,) = blocks("sh", "Installing in an application")
+    run_in_source(node, f"python3 -m venv /srv/app; . /srv/app/bin/activate; cd ../old/source\n{install}")
+    copy(deb, node.shared / "leader.deb")
+    node.do(f"dpkg --install {SHARED}/leader.deb", within_s=300)
+    start_servers(node)
+    lead(node)
+    node.write("/srv/app.py", APPLICATION)
+    version, *results = node.do("/srv/app/bin/python /srv/app.py").splitlines()
+    assert version.startswith(PREVIOUS_VERSION)
+    assert results == [f"leads in {term(node)}", "runs", f"agent {node.do('leader --version').split()[1]}"]
+    assert "done" in node.do("leader jobs report")
+
+
+def test_python_of_the_manual_trusts_only_the_systems_certificates(node):
+    """Without the manual's link, it would use those of conda-forge."""
+    script = "import ssl; print(ssl.get_default_verify_paths().cafile)"
+    assert node.do(f"realpath $(python3.15 -c '{script}')") == "/etc/ssl/certs/ca-certificates.crt"
 
 
 @pytest.mark.parametrize("kind", ["deb", pytest.param("rpm", marks=pytest.mark.needs("rpmbuild"))])

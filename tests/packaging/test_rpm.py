@@ -1,19 +1,21 @@
 """The RPM, tested with `rpm` on Debian because no RPM distribution is available."""
 
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from tests.packaging.dnf import DEPENDENCIES, REPOSITORY, build_link_rpm
 from tests.packaging.installed import installed, lead, term, wait_until_leader
-from tests.packaging.machine import SHARED
-from tests.packaging.pythons import PYTHONS
+from tests.packaging.machine import SHARED, machine
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("root", "rpm", "systemctl", "unshare", "nsenter", "redis-server"),
     pytest.mark.timeout(300),
 ]
+DNF = f"HOME=/root dnf --assumeyes --nogpgcheck --releasever=9 --repofrompath=test,{REPOSITORY}"
 
 
 def query(rpm: Path, *options: str) -> str:
@@ -23,10 +25,9 @@ def query(rpm: Path, *options: str) -> str:
 
 
 def test_rpm_has_valid_digests_and_dependencies(rpm: Path) -> None:
-    """It requires any one of the supported Pythons."""
+    """It requires no Python."""
     subprocess.run(["rpm", "--checksig", "--nosignature", str(rpm)], check=True, capture_output=True)
-    pythons = " or ".join(f"/usr/bin/python{version}" for version in PYTHONS)
-    assert f"({pythons})" in query(rpm, "--requires").splitlines()
+    assert "python" not in query(rpm, "--requires")
     files = query(rpm, "--list").splitlines()
     assert {
         "/usr/bin/leader",
@@ -59,3 +60,24 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         assert not booted.succeeds(
             "test -e /usr/lib/leader -o -e /usr/bin/leader -o -e /etc/cron.d/leader-catch-up"
         )
+
+
+@pytest.mark.needs("dnf", "createrepo_c", "rpmbuild", "ip")
+def test_dnf_installs_the_rpm_with_valkey_and_removes_it(rpm: Path) -> None:
+    """The repository has stand-ins for Red Hat's packages, among them both servers, but no Python."""
+    with machine() as node:
+        build_link_rpm(node, "base", provides=DEPENDENCIES)
+        for server in ("redis", "valkey"):
+            build_link_rpm(node, server)
+        shutil.copy(rpm, node.shared)
+        node.do(f"createrepo_c {REPOSITORY} && {DNF} install {SHARED}/{rpm.name}", within_s=200)
+        packages = node.do("HOME=/root rpm --query --all --queryformat '%{NAME} '").split()
+        assert sorted(packages) == ["base", "leader", "valkey"]
+        assert node.do("HOME=/root rpm --verify leader") == ""
+        node.do("ip address add 10.0.0.11/32 dev lo; leader setup 10.0.0.11")
+        wait_until_leader(node)
+        assert node.do("leader-once -c 'echo ran' 2>&1") == "ran"
+
+        assert "leader: " not in node.do(f"{DNF} remove leader 2>&1")
+        assert not node.succeeds("test -e /usr/lib/leader || systemctl is-active leader leader-redis")
+        assert node.succeeds("test -e /etc/leader/leader.toml")

@@ -132,11 +132,3 @@ def test_redirected_output_is_explained_with_its_file_and_node(
     result = follower.run(f"leader job logs {job} --run last", user)
     assert (result.output, result.stderr.count("\n")) == ("", 1), result
     assert f"/home/app/{job}.log on web1" in result.stderr
-
-
-def test_package_depends_on_the_files_of_sqlite3(follower: Machine) -> None:
-    """Debian's minimal Python lacks the module."""
-    module = follower.do("/usr/lib/leader/bin/python -c 'import _sqlite3; print(_sqlite3.__file__)'")
-    owner = follower.do(f"dpkg --search {module}").partition(":")[0]
-    dependencies = follower.do("apt-cache depends --recurse --important --installed leader").splitlines()
-    assert {owner, "libsqlite3-0"} <= set(dependencies)

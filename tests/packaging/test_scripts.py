@@ -30,9 +30,9 @@ install -d -o leader -g leader /run/leader /var/lib/leader
 mkfifo -m 666 /run/started
 mkdir /mnt/lib /mnt/lib-work
 mount -t overlay -o lowerdir=/usr/lib,upperdir=/mnt/lib,workdir=/mnt/lib-work overlay /usr/lib &&
-    install -D /dev/null /usr/lib/leader/lib/$(readlink /usr/bin/python3)/site-packages/leader.pth &&
-    mkdir -p /usr/lib/leader/dist-packages /usr/lib/leader/bin &&
-    ln -sf ../interpreter /usr/lib/leader/bin/python
+    install -D /bin/true /usr/lib/leader/base/bin/python3.15 &&
+    mkdir /usr/lib/leader/base/lib /usr/lib/leader/dist-packages /usr/lib/leader/bin &&
+    ln -s ../base/bin/python /usr/lib/leader/bin/python
 """
 
 

@@ -12,7 +12,6 @@ from leader import __version__
 from packaging.version import Version
 from tests.e2e.installed import PROJECT, build_wheel, run
 from tests.e2e.released import VERSIONS
-from tests.support.requirements import skip_for
 
 pytestmark = pytest.mark.needs("git")
 FIRST = f"{__version__}.post20300131235959"
@@ -86,17 +85,14 @@ def test_plain_copy_has_the_release_number(repository: Path, tmp_path: Path) -> 
     assert wheel_version(repository) == __version__
 
 
-@pytest.mark.parametrize("version", ["3.9", "3.10"])
-def test_pip_on_an_old_python_names_the_required_version(version: str, tmp_path: Path) -> None:
-    """These are the defaults of RHEL 9 and Ubuntu 22.04. pip runs the build's version hook first."""
-    python = PROJECT / f"build/pythons/python{version}/bin/python{version}"
-    if not python.exists():
-        skip_for(".ci/pythons")
+def test_pip_on_an_old_python_names_the_required_version(tmp_path: Path) -> None:
+    """It runs the build's version hook first. Debian's own Python is too old."""
+    python = "/usr/bin/python3"
     subprocess.run([python, "-m", "venv", tmp_path], check=True)
     command = [tmp_path / "bin/pip", "install", PROJECT]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "Traceback" not in result.stdout + result.stderr
-    assert f"requires Python 3.11 or later, but this is {version}." in result.stdout + result.stderr
+    assert "requires Python 3.15 or later, but this is 3." in result.stdout + result.stderr
 
 
 @pytest.mark.needs("dpkg", "rpm")

@@ -5,8 +5,8 @@ import re
 from tests.support.pages import README, blocks
 
 (
-    INSTALL_WITH_PIP,
     INSTALL_PACKAGE,
+    INSTALL_WITH_PIP,
     SET_UP_WITH_URLS,
     SET_UP,
     JOIN,

@@ -1,13 +1,14 @@
-"""Boots Debian 13 machines on which apt can install the package."""
+"""Boots minimal Debian machines, without Python, on which apt can install the package."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from tests.packaging.bare import bare_machines
 from tests.packaging.machine import Machine
-
-PYTHON_VERSION = "3.13"
+from tests.support.node import PROJECT
+from tests.support.requirements import skip_for
 
 APT_CONFIGURATION = """\
 APT::Get::Assume-Yes "true";
@@ -16,8 +17,16 @@ APT::Install-Recommends "false";
 """The README's commands would ask for confirmation, and apt's cache has no recommended packages."""
 
 
+def debian_root(version: int) -> Path:
+    """Return the root directory of a Debian version, which tests must not modify."""
+    root = Path(os.environ.get("LEADER_TEST_DEBIAN_DIR") or PROJECT / "build", f"debian{version}")
+    if not (root / "etc/debian_version").exists():
+        skip_for(".ci/debian")
+    return root
+
+
 @contextmanager
-def debian13_machines(root: Path, package: Path, *addresses: str) -> Iterator[list[Machine]]:
+def debian_machines(root: Path, package: Path, *addresses: str) -> Iterator[list[Machine]]:
     """Boot one machine per address, with cron running and the package not yet installed."""
     with bare_machines(package, addresses, root) as nodes:
         for node in nodes:
