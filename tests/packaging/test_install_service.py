@@ -51,9 +51,10 @@ def refusal(node, command=INSTALL_SERVICE):
     snapshot = f"{LIST_FILES} -printf '%p %l\\n' | sort; cat /etc/passwd /etc/group"
     before = node.do(snapshot).splitlines()
     result = node.run(command)
-    assert (result.code > 0, result.stderr.count("\n"), result.output) == (True, 1, ""), result
+    error = re.sub(r"^In \S+\.pth: .*\n", "", result.stderr)  # Python's own warning of a missing directory
+    assert (result.code > 0, error.count("\n"), result.output) == (True, 1, ""), result
     assert set(node.do(snapshot).splitlines()) ^ set(before) == set()
-    return result.stderr
+    return error
 
 
 @pytest.mark.parametrize(

@@ -145,7 +145,7 @@ def test_new_library_reloads_the_agent_and_keeps_the_term_and_the_task(host: Mac
     start_worker(host)
     host.wait_for_log("worker", "started")
     before = term(host)
-    replace_library(host, "libz.so.1")
+    replace_library(host, "libz.so.1.*")
     assert outdated_units(host) == {"leader"}
 
     run_needrestart(host)
@@ -159,7 +159,7 @@ def test_invalid_configuration_leaves_the_agent_leading_and_listed(host: Machine
     """The hook prints the remedy, and the next run after the repair reloads the agent."""
     before = term(host)
     host.do(f"echo nonsense = 1 >> {FILE}")
-    replace_library(host, "libz.so.1")
+    replace_library(host, "libz.so.1.*")
     assert "fix the errors from 'leader config check'" in run_needrestart(host)
     assert host.succeeds("leader is-leader")
     assert outdated_units(host) == {"leader"}
