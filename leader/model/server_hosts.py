@@ -1,7 +1,6 @@
 """Where the Redis servers run, so that a message can say "the Redis server on web3", and how to start it."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
 from enum import Enum, auto
 
 from leader.base.immutable import immutable
@@ -26,7 +25,7 @@ class ServerLauncher(Enum):
 class ServerHosts:
     """The node on whose machine each Redis server runs, as far as that is known."""
 
-    nodes: Mapping[str, str] = field(default_factory=dict)
+    nodes: Mapping[str, str] = frozendict()
     """By the server's name."""
     launcher: ServerLauncher = ServerLauncher.EXTERNAL
 

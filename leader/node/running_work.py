@@ -1,7 +1,6 @@
 """The jobs, commands and services that run on this node, as a drain lists them."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
 
 from leader.base import clock
 from leader.base.immutable import immutable
@@ -34,7 +33,7 @@ class RunningJobsSummary:
     """The work that a drain stops. The name is empty under `--stop-on-drain` alone."""
     owners: tuple[GuardOwner, ...] = ()
     """The processes behind `guarded`."""
-    leftovers: Mapping[str, str] = field(default_factory=dict)
+    leftovers: Mapping[str, str] = frozendict()
     """By service, a process that has outlived its main process."""
     job_names: JobNames = EXACT_NAMES
 

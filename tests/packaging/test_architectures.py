@@ -26,7 +26,8 @@ def files_of(package: Path, folder: Path) -> dict[str, Path]:
 def needed_libraries(files: dict[str, Path]) -> set[str]:
     """Return the shared libraries that these files link to. The machines prove only those of our own."""
     compiled = [path for path in files.values() if ".so" in path.suffixes]
-    return set(re.findall(r"NEEDED.*\[(.*)]", subprocess.check_output(["readelf", "-d", *compiled], text=True)))
+    sections = subprocess.check_output(["readelf", "--dynamic", *compiled], text=True)
+    return set(re.findall(r"NEEDED.*\[(.*)]", sections))
 
 
 def test_cross_built_package_has_same_files_for_target_architecture(deb: Path, tmp_path: Path) -> None:

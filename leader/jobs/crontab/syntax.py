@@ -94,13 +94,13 @@ def encode(text: str) -> bytes:
 
 
 def parse_crontab(
-    text: str, cron: CronDialect, *, has_users: bool, inherited: Mapping[str, str] | None = None
+    text: str, cron: CronDialect, *, has_users: bool, inherited: Mapping[str, str] = frozendict()
 ) -> CrontabContents:
     """Classify the lines of a crontab, skipping blank lines and comments.
 
     The variables in `inherited` apply before the first line.
     """
-    lines = list(_lines(text, cron, inherited or {}, has_users=has_users))
+    lines = list(_lines(text, cron, inherited, has_users=has_users))
     return CrontabContents(
         tuple(line for line in lines if isinstance(line, CronEntry)),
         tuple(line for line in lines if isinstance(line, CrontabVariable)),
