@@ -247,7 +247,7 @@ def package_of_service(node: Machine, unit: str) -> str:
 
 def api_document(node: Machine, path: str) -> dict[str, Any]:
     """Return a JSON document from the agent's socket."""
-    return dict(json.loads(node.do(f"python3 -c {shlex.quote(API_REQUEST)} {path}")))
+    return dict(json.loads(node.do(f"/usr/lib/leader/bin/python -c {shlex.quote(API_REQUEST)} {path}")))
 
 
 def inventory_of(node: Machine) -> dict[str, Any] | None:
