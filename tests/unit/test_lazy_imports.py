@@ -83,3 +83,19 @@ def test_lazy_names_are_types_or_from_modules_that_are_already_loaded(program):
         for module in modules_with_lazy_values(source) - files.keys()
     }
     assert late == set()
+
+
+@pytest.mark.parametrize(
+    ("command", "mode"),
+    [("status", "all"), ("jobs", "all"), ("agent", "normal"), ("top", "normal"), ("pause", "normal")],
+)
+def test_only_commands_that_end_at_once_import_everything_lazily(command, mode):
+    """The others can outlast an upgrade. The help is printed after the mode is chosen."""
+    code = """if True:
+        import atexit, sys
+        from leader.__main__ import main
+        atexit.register(lambda: print(sys.get_lazy_imports()))
+        main()
+    """
+    output = subprocess.check_output([sys.executable, "-c", code, command, "--help"], cwd=PROJECT, text=True)
+    assert output.splitlines()[-1] == mode
