@@ -214,6 +214,7 @@ async def failure_to_open(url: str, addresses: tuple[str, ...]) -> str:
 
 
 @pytest.mark.parametrize("other", CONNECT_ERRORS)
+@pytest.mark.needs("openssl")
 async def test_certificate_error_is_reported_whatever_fails_at_another_address(
     tmp_path: Path, other: str
 ) -> None:

@@ -50,6 +50,7 @@ def test_password_file_is_closed_only_in_the_configuration_directory(folder, is_
     assert closed_files(folder, "redis://a", f'password_file = "{path}"') == [path] * is_inside
 
 
+@pytest.mark.needs("openssl")
 def test_certificate_file_is_closed_if_it_has_the_key(folder: Path) -> None:
     """Without the key, it is public."""
     both = files.new_secrets()[files.CERTIFICATE]
