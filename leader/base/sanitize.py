@@ -33,11 +33,11 @@ def looks_generated(name: str) -> bool:
 
 
 def is_job_reference(value: object) -> bool:
-    """Return whether a value is a valid name, or has the form of a short one such as `python@app:3`.
+    """Return whether a value is a valid name, or has a line number, as in `crontabs/ann:3`.
 
-    Neither needs quotes in a shell. `model/job_names.py` has the rules.
+    The agent refuses the second kind with a list of the jobs that it could mean; see `model/job_names.py`.
     """
-    if isinstance(value, str) and "@" in value:
+    if isinstance(value, str) and value.rpartition(":")[2].isdecimal() and ":" in value:
         return len(value) <= MAX_NAME_LENGTH and not value.strip("".join(NAME_CHARACTERS) + "@:/")
     return is_valid_name(value)
 

@@ -1,13 +1,15 @@
 """`leader status` as a whole: a summary that fits one screen on a terminal, and all tables in a pipe."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from textwrap import wrap
 
 from leader.base.durations import format_duration
+from leader.base.plurals import format_count
 from leader.base.snapshot import LeadershipPeriodView
 from leader.display.cluster_summary import cluster_summary
 from leader.display.formatting import NOTE_STYLE, cell, short_version
-from leader.display.job_list import JobGroup, JobStatusPresenter
+from leader.display.job_list import ENDED_NOTE, LONG_RUN_MS, JobGroup, JobStatusPresenter
 from leader.display.jobs import BLANK, job_notes, job_table, piped_job_table
 from leader.display.safeguards import brief_safeguard_lines, safeguard_lines
 from leader.display.services import service_lines
@@ -15,6 +17,7 @@ from leader.display.short_names import ShortNames
 from leader.display.status import status_report
 from leader.display.table import OutputPart, StyledText, TableData
 from leader.display.verdict import describe_problem, verdict_lines, verdict_messages
+from leader.model.runs import ENDED
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import ProblemKind
 from leader.problems.safeguards import SafeguardReport
@@ -22,6 +25,7 @@ from leader.problems.verdict import Verdict
 
 MIN_JOB_ROWS = 2
 PROMPT_LINES = 1
+USUAL_HEIGHT = 24
 
 
 def terminal_status(
@@ -35,7 +39,8 @@ def terminal_status(
 ) -> list[OutputPart]:
     """Summarize the verdict, the election, the services, the jobs and the safeguards, in that order.
 
-    The jobs get the lines that are left on a terminal of this `size`, so the verdict does not scroll away.
+    All jobs are listed only if that takes at most 24 lines. Otherwise those that need attention get the lines
+    that are left on a terminal of this `size`, so the verdict does not scroll away.
     """
     view, (width, height) = verdict.view, size
     if verdict.is_pending:
@@ -48,7 +53,19 @@ def terminal_status(
     if not jobs:
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
-    row_count = max(MIN_JOB_ROWS, min(len(jobs), free_lines))
+    usual_lines = free_lines - max(0, height - USUAL_HEIGHT)
+    row_count = len(jobs)
+    if (
+        row_count > usual_lines
+        or _count_lines(list(_job_lines(verdict, jobs, row_count)), width) > usual_lines
+    ):
+        notable = sum(job.group(LONG_RUN_MS) < JobGroup.OK for job in jobs)
+        # Running and disabled jobs do not make a healthy cluster's summary longer.
+        troubled = sum(bool(job.problem) or job.group() is JobGroup.FAILING for job in jobs)
+        row_count, free_lines = (
+            min(notable, max(MIN_JOB_ROWS, free_lines)),
+            free_lines if troubled else usual_lines,
+        )
     while True:
         job_lines = list(_job_lines(verdict, jobs, row_count))
         if row_count <= MIN_JOB_ROWS or _count_lines(job_lines, width) <= free_lines:
@@ -108,20 +125,27 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: 
     messages, shown = verdict_messages(verdict), jobs[:row_count]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
         shown = jobs
-    yield job_table(shown)
+    if shown:
+        yield job_table(shown)
     if len(shown) < len(jobs):
-        yield _describe_other_jobs(jobs[len(shown) :])
+        yield _describe_other_jobs(jobs[len(shown) :], is_all=not shown)
     described = [message.problem for message in messages if message.problem]
     # The verdict has folded these into one line, which the notes must not undo.
     described += [problem for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
     yield from job_notes(shown, {problem.key for problem in described})
+    is_explained = any(ENDED in job.status.recent for job in shown)
+    if not is_explained and any(job.group() is JobGroup.ENDED for job in jobs):
+        yield StyledText(ENDED_NOTE, NOTE_STYLE)
 
 
-def _describe_other_jobs(jobs: Sequence[JobStatusPresenter]) -> StyledText:
-    """Count the jobs that the table leaves out, and say whether they are fine."""
+def _describe_other_jobs(jobs: Sequence[JobStatusPresenter], *, is_all: bool) -> StyledText:
+    """Count the jobs that the table leaves out, and say whether they have worked."""
     if count := sum(bool(job.problem) or job.group() is JobGroup.FAILING for job in jobs):
         share = "all" if count == len(jobs) else f"{count} of them"
         return StyledText(f"and {len(jobs)} more, {share} with a problem: leader jobs", "yellow")
+    total = format_count(len(jobs), "job") if is_all else f"and {len(jobs)} more"
+    counts = Counter("disabled" if job.status.disabled else job.result().text for job in jobs)
+    results = ", ".join(f"{count} {result}" for result, count in counts.most_common())
     # During an outage, no job is fine.
-    state = "" if any(job.is_in_outage for job in jobs) else ", none with a problem"
-    return StyledText(f"and {len(jobs)} more{state}: leader jobs", "dim")
+    state = "" if any(job.is_in_outage for job in jobs) else f" ({results})"
+    return StyledText(f"{total}{state}: leader jobs", "" if is_all else "dim")

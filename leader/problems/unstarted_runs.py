@@ -16,7 +16,7 @@ UNSTARTED_CAUSES = (
 MAX_CHAIN_LENGTH = 50
 """It bounds the work for one alert."""
 NO_SUCCESS = "had not succeeded in time"
-NO_EXIT_CODE = "is guarded by is-leader, which records no exit code"
+PLAIN_PARENT = "is guarded by is-leader, which LEADER_NEEDS does not accept"
 PARENT_OUTCOMES: dict[str, str] = {
     DISABLED: "was disabled",
     RunState.FAILED: "had failed",
@@ -81,7 +81,7 @@ def _describe_parent(
     if state.is_removed(parent):
         return "is no longer scheduled"
     if line and line.guard == CronGuardCommand.IS_LEADER:
-        return NO_EXIT_CODE
+        return PLAIN_PARENT
     if run is None:
         return NO_SUCCESS if parent.trimmed_ms else "had never run"
     if run.is_cancelled:

@@ -8,13 +8,16 @@
     Jobs                    the rest            Events | selected job   at least 8
     key hints               1                   key hints               1
 
-Neither the number of jobs nor a problem removes a panel: at that moment people look for what they know. The
-jobs scroll instead. A smaller terminal gets the header and the jobs alone.
+If few of the jobs would fit, they get the room of the panels that have nothing to tell. Healthy nodes and
+servers then take two lines of the header, and Events is left out. A fault brings its panel back. A smaller
+terminal gets the header and the jobs alone.
 """
 
 from typing import NamedTuple, Self
 
 from leader.base.snapshot import ClusterStatusView
+from leader.display.nodes import describe_nodes
+from leader.display.servers import describe_server_states
 from leader.display.top.frames import FRAME_ROWS
 
 MIN_WIDTH, MIN_WIDTH_FOR_DETAILS = 80, 120
@@ -33,6 +36,8 @@ MIN_JOB_PANEL_ROWS = FRAME_ROWS + 6
 """The command, the crontab line, the column titles and three runs."""
 MIN_HEADER_ROWS = 4
 """The headline, the worst problem, its remedy and a second problem."""
+QUIET_HEADER_ROWS = 2
+"""The headline and the safeguards."""
 HEIGHT_SHARE = 4
 """The header, Events and the selected job each take rows from Jobs up to a quarter of the screen."""
 
@@ -53,13 +58,22 @@ class Layout(NamedTuple):
     height: int = 0
     cluster_lines: int = 0
     job_count: int = 0
+    is_cluster_folded: bool = False
+    """Whether the header stands in for Nodes and Redis servers."""
 
     def updated(self, size: tuple[int, int], view: ClusterStatusView, job_count: int) -> Self:
         """Return the layout for new data. The numbers only grow, since a fault can remove a node or a job."""
         extra_lines = max(0, size[1] - USUAL_HEIGHT) // HEIGHT_PER_CLUSTER_LINE
         needed_lines = max(self.cluster_lines, len(view.nodes), len(view.instances))
         cluster_lines = min(needed_lines, MIN_CLUSTER_LINES + extra_lines, MAX_CLUSTER_LINES)
-        return type(self)(*size, cluster_lines, max(self.job_count, job_count))
+        layout = type(self)(*size, cluster_lines, max(self.job_count, job_count))
+        job_lines = layout._shared_rows - QUIET_HEADER_ROWS - MIN_JOB_PANEL_ROWS * layout._has_events_below  # noqa: SLF001
+        if not layout.has_panels or job_lines >= min(layout.job_count, AMPLE_JOB_LINES):
+            return layout
+        has_fault = any(node.has_fault for node in describe_nodes(view)) or any(
+            server.fault for server in describe_server_states(view)
+        )
+        return layout._replace(is_cluster_folded=not has_fault)
 
     @property
     def has_panels(self) -> bool:
@@ -69,7 +83,7 @@ class Layout(NamedTuple):
     @property
     def cluster_rows(self) -> int:
         """The height of Nodes and of Redis servers."""
-        return FRAME_ROWS + self.cluster_lines
+        return 0 if self.is_cluster_folded else FRAME_ROWS + self.cluster_lines
 
     @property
     def _shared_rows(self) -> int:
@@ -100,7 +114,7 @@ class Layout(NamedTuple):
         """The rows that it may take for problems and notes."""
         return self._header_rows(MIN_JOB_LINES)
 
-    def overview_rows(self, other_rows: int, table_lines: int) -> PanelRows:
+    def overview_rows(self, other_rows: int, table_lines: int, *, has_recent_event: bool) -> PanelRows:
         """Share out the rows of the first screen. `other_rows` are those of the header and a notification."""
         left = self._shared_rows - other_rows
         if self._has_events_below:
@@ -111,8 +125,8 @@ class Layout(NamedTuple):
         if self._has_room_for_job_panel and spare >= MIN_JOB_PANEL_ROWS:  # a high and narrow terminal
             return PanelRows(events_above=USUAL_EVENT_ROWS, job=spare)
         rows = max(minimum, min(left - table_lines, self.height // HEIGHT_SHARE))
-        # Only a notification of several lines, below a full header, can leave Jobs without a line.
-        return PanelRows(events_above=rows if left > rows else 0)
+        job_lines = min(table_lines, USUAL_JOB_LINES if has_recent_event else AMPLE_JOB_LINES)
+        return PanelRows(events_above=rows if left - rows >= job_lines else 0)
 
     def enlarged_jobs_rows(self, other_rows: int) -> PanelRows:
         """Share out the rows of the enlarged pane Jobs."""

@@ -8,9 +8,10 @@ from textual.app import ComposeResult
 from textual.containers import Vertical
 from textual.widgets import Static
 
+from leader.base.durations import MINUTE_MS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
-from leader.display.job_list import JobStatusPresenter
+from leader.display.job_list import ENDED_NOTE, JobStatusPresenter
 from leader.display.local_time import local_time
 from leader.display.table import StyledText, TableColumn
 from leader.display.top import key_hints
@@ -27,6 +28,7 @@ from leader.display.top.model import DashboardStateCache
 from leader.display.top.panes import (
     ELECTIONS,
     EVENTS,
+    JOB_COLUMNS,
     JOBS,
     NODES,
     OVERVIEW,
@@ -34,9 +36,12 @@ from leader.display.top.panes import (
     DashboardPaneData,
     describe_rows,
     filter_and_sort,
-    ranked_columns,
+    sized_columns,
 )
 from leader.display.top.widgets import LinesWidget, LiveTable, PaneTable, update_if_changed
+from leader.model.runs import ENDED
+
+RECENT_EVENT_MS = 10 * MINUTE_MS
 
 
 class RowOrder(NamedTuple):
@@ -117,7 +122,11 @@ class MainView(Vertical):
         other_rows = len(header) + -(-len(status_line) // layout.width)
         rows = PanelRows()
         if has_panels:
-            rows = layout.overview_rows(other_rows, layout.job_count or len(view.elections))
+            newest = state.events.cluster_events(view, state.names)[:1]
+            is_recent = any(wall_ms - event.at_ms < RECENT_EVENT_MS for event in newest)
+            rows = layout.overview_rows(
+                other_rows, layout.job_count or len(view.elections), has_recent_event=is_recent
+            )
         elif self.pane == JOBS:
             rows = layout.enlarged_jobs_rows(other_rows)
         self._header.show(header, dimmed=dimmed)
@@ -133,7 +142,10 @@ class MainView(Vertical):
         now_ms = data.verdict.report.now_ms if data.offline_message else data.wall_ms
         return [
             *election_panel(view, data.history.leaderships, now_ms, layout.width),
-            *self._cluster_lines.get((self._state.view, layout), lambda: cluster_panels(view, layout)),
+            *self._cluster_lines.get(
+                (self._state.view, layout),
+                lambda: cluster_panels(view, layout) if layout.cluster_rows else [],
+            ),
             *(self._events(data, (layout.width, rows.events_above)) if rows.events_above else ()),
         ]
 
@@ -169,8 +181,9 @@ class MainView(Vertical):
         data = DashboardPaneData(view, state.names, events, jobs, wall_ms)
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
-        leaders = [election.leader for election in view.elections]
-        columns = list(self._columns.get((self.rows_pane, jobs, leaders), lambda: ranked_columns(pane, data)))
+        columns = list(
+            self._columns.get((self.rows_pane, jobs, state.names), lambda: sized_columns(pane, data))
+        )
         if order.column is not None:  # this column is never dropped
             title = columns[order.column].title + ("v" if order.is_reversed else "^")
             columns[order.column] = replace(columns[order.column], title=title, rank=0, implied_value="")
@@ -183,6 +196,8 @@ class MainView(Vertical):
         frame = (
             Frame(str(self.rows_pane or JOBS), pane.title, StyledText(caption, "dim")) if is_framed else None
         )
+        has_ended = pane.columns is JOB_COLUMNS and any(ENDED in job.status.recent for job in jobs.values())
+        self.table.note = ENDED_NOTE if has_ended else ""
         self.table.show(columns, rows, dimmed=not state.is_online, caption=caption, frame=frame)
 
         has_nodes = self._node_table.display = is_instead_of_jobs and not is_framed

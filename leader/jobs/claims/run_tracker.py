@@ -205,7 +205,7 @@ class JobRunTracker:
         # A guard repeats its report until a majority has stored it, but the run has ended only once.
         known = None if local else self._history.find_run((run.job, run.election), run.nonce)
         if known is None or known.state != run.state:
-            state = shown_state(run.nonce, run.state)
+            state = shown_state(run.nonce, run.state, is_code_known=run.is_code_known)
             self._event_bus.publish(
                 "job-ended",
                 "a job has ended",

@@ -23,7 +23,7 @@ class RecentRunDisplay:
     def __init__(self, history: JobHistoryStore, cluster: ClusterView) -> None:
         self._history = history
         self._cluster = cluster
-        self._counter = RunOutcomeCounter()
+        self._counter = RunOutcomeCounter(history.find_run)
         self._faults = FaultLog("the runs of job %s cannot be displayed")
 
     def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:

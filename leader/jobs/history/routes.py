@@ -195,7 +195,8 @@ async def find_job(service: JobManagementService, request: HttpRequest, typed: s
 def _ambiguous_job(typed: str, candidates: Sequence[str]) -> HttpResponse:
     matches = candidates[:MAX_CANDIDATES]
     more = f" and {len(candidates) - len(matches)} more in leader jobs" if candidates != matches else ""
-    message = f"the name {typed} is ambiguous: choose from {', '.join(matches)}{more}"
+    reason = "has a line number, which may be another job's by now" if ":" in typed else "is ambiguous"
+    message = f"the name {typed} {reason}: choose from {', '.join(matches)}{more}"
     return json_response(404, {"error": message, "matches": matches})
 
 

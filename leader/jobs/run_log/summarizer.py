@@ -29,7 +29,9 @@ SLOW_FACTOR, MIN_SLOW_EXTRA_MS = 2, 2 * SECOND_MS
 """A slow run exceeds the usual duration by both, since a short job doubles its time on any busy machine."""
 MIN_SAMPLES, ENOUGH_SAMPLES = 3, 10
 MAX_DURATION_MS = 2**32 - 1
-SHOWN_STATE = f"CASE WHEN state = 'done' AND id GLOB '{LINE_NONCE_PREFIX}*' THEN '{ENDED}' ELSE state END"
+SHOWN_STATE = (
+    f"iif(state = 'done' AND instr(id, '{LINE_NONCE_PREFIX}') AND NOT is_code_known, '{ENDED}', state)"
+)
 """`shown_state` in SQL."""
 
 

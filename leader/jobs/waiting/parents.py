@@ -19,9 +19,9 @@ from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.run_details import RunStage
-from leader.model.runs import JobKey, find_parent_key
+from leader.model.runs import JobKey, find_parent_key, is_line_run
 from leader.model.stop_causes import StopCause
-from leader.problems.unstarted_runs import NO_EXIT_CODE
+from leader.problems.unstarted_runs import PLAIN_PARENT
 
 UNKNOWN_TIMEOUT_NS = 2 * MINUTE_NS
 """How long a parent's run may be unknown: its call may be slow, or its agent may be restarting."""
@@ -92,8 +92,8 @@ class ParentWait:
                 state = ParentState.FAILED
         if state is ParentState.FAILED:
             reason = f"{name} has not succeeded" if self._is_known(key) else f"there is no job {name}"
-            if self._history.get(key).has_unknown_result:
-                reason = f"{name} {NO_EXIT_CODE}"
+            if (success := self._history.get(key).last_success) and is_line_run(success.nonce):
+                reason = f"{name} {PLAIN_PARENT}"
             return Obstacle(reason, StopCause.DEPENDENCY, name)
         return Obstacle(f"waiting for {name}", parent=name)
 
