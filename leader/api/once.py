@@ -151,6 +151,8 @@ class JobRunReporter:
     """
 
     def __init__(self, run: JobRunReportBuilder) -> None:
+        self.result: tuple[str, int] | None = None
+        """The state and exit code to report, in place of those of `classify_exit`."""
         self._run = run
         self._run.stop_cause = StopCause.LIBRARY_EXCEPTION  # see `classify_exit`
         self._owner_pid = os.getpid()
@@ -173,7 +175,7 @@ class JobRunReporter:
                 return  # a forked child is leaving the block, but the run continues in its parent
             self._stop_writer.send(b"\0")
             self._thread.join()
-        report_end(self._run, *classify_exit(error))
+        report_end(self._run, *(self.result or classify_exit(error)))
 
     def _keep_connected(self) -> None:
         connection = JobRunLivenessConnection(self._run)

@@ -9,7 +9,7 @@ from leader.base.plurals import format_count
 from leader.base.snapshot import LeadershipPeriodView
 from leader.display.cluster_summary import cluster_summary
 from leader.display.formatting import NOTE_STYLE, cell, short_version
-from leader.display.job_list import ENDED_NOTE, LONG_RUN_MS, JobGroup, JobStatusPresenter
+from leader.display.job_list import ENDED_NOTE, JobGroup, JobStatusPresenter
 from leader.display.jobs import BLANK, job_notes, job_table, piped_job_table
 from leader.display.safeguards import brief_safeguard_lines, safeguard_lines
 from leader.display.services import service_lines
@@ -17,7 +17,6 @@ from leader.display.short_names import ShortNames
 from leader.display.status import status_report
 from leader.display.table import OutputPart, StyledText, TableData
 from leader.display.verdict import describe_problem, verdict_lines, verdict_messages
-from leader.model.runs import ENDED
 from leader.model.services import ServiceStatus
 from leader.problems.kinds import ProblemKind
 from leader.problems.safeguards import SafeguardReport
@@ -39,7 +38,7 @@ def terminal_status(
 ) -> list[OutputPart]:
     """Summarize the verdict, the election, the services, the jobs and the safeguards, in that order.
 
-    All jobs are listed only if that takes at most 24 lines. Otherwise those that need attention get the lines
+    All jobs are listed only if that takes at most 24 lines. Otherwise those in trouble get the lines
     that are left on a terminal of this `size`, so the verdict does not scroll away.
     """
     view, (width, height) = verdict.view, size
@@ -54,23 +53,17 @@ def terminal_status(
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
     usual_lines = free_lines - max(0, height - USUAL_HEIGHT)
-    row_count = len(jobs)
-    if (
-        row_count > usual_lines
-        or _count_lines(list(_job_lines(verdict, jobs, row_count)), width) > usual_lines
-    ):
-        notable = sum(job.group(LONG_RUN_MS) < JobGroup.OK for job in jobs)
-        # Running and disabled jobs do not make a healthy cluster's summary longer.
-        troubled = sum(bool(job.problem) or job.group() is JobGroup.FAILING for job in jobs)
-        row_count, free_lines = (
-            min(notable, max(MIN_JOB_ROWS, free_lines)),
-            free_lines if troubled else usual_lines,
-        )
-    while True:
+    job_lines = list(_job_lines(verdict, jobs, len(jobs))) if len(jobs) <= usual_lines else []
+    if not job_lines or _count_lines(job_lines, width) > usual_lines:
+        row_count = min(sum(map(_is_in_trouble, jobs)), max(MIN_JOB_ROWS, free_lines))
         job_lines = list(_job_lines(verdict, jobs, row_count))
-        if row_count <= MIN_JOB_ROWS or _count_lines(job_lines, width) <= free_lines:
-            return [*heading, BLANK, *job_lines, *footer]
-        row_count -= 1
+        while row_count > MIN_JOB_ROWS and _count_lines(job_lines, width) > free_lines:
+            job_lines = list(_job_lines(verdict, jobs, row_count := row_count - 1))
+    return [*heading, BLANK, *job_lines, *footer]
+
+
+def _is_in_trouble(job: JobStatusPresenter) -> bool:
+    return bool(job.problem) or job.group() is JobGroup.FAILING
 
 
 def _count_lines(parts: Sequence[OutputPart], width: int) -> int:
@@ -122,6 +115,7 @@ def _drain_lines(verdict: Verdict) -> list[StyledText]:
 
 def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: int) -> Iterator[OutputPart]:
     """Yield the first jobs, which are the most urgent ones."""
+    jobs = sorted(jobs, key=lambda job: not _is_in_trouble(job))
     messages, shown = verdict_messages(verdict), jobs[:row_count]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
         shown = jobs
@@ -133,14 +127,13 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: 
     # The verdict has folded these into one line, which the notes must not undo.
     described += [problem for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
     yield from job_notes(shown, {problem.key for problem in described})
-    is_explained = any(ENDED in job.status.recent for job in shown)
-    if not is_explained and any(job.group() is JobGroup.ENDED for job in jobs):
+    if not any(job.has_ended_runs for job in shown) and any(job.group() is JobGroup.ENDED for job in jobs):
         yield StyledText(ENDED_NOTE, NOTE_STYLE)
 
 
 def _describe_other_jobs(jobs: Sequence[JobStatusPresenter], *, is_all: bool) -> StyledText:
     """Count the jobs that the table leaves out, and say whether they have worked."""
-    if count := sum(bool(job.problem) or job.group() is JobGroup.FAILING for job in jobs):
+    if count := sum(map(_is_in_trouble, jobs)):
         share = "all" if count == len(jobs) else f"{count} of them"
         return StyledText(f"and {len(jobs)} more, {share} with a problem: leader jobs", "yellow")
     total = format_count(len(jobs), "job") if is_all else f"and {len(jobs)} more"

@@ -13,6 +13,7 @@ MAX_FACTS_CHARS = 150
 """The limit of one object's JSON. It keeps a merged history within the size of its record."""
 CODE_KNOWN = "code_known"
 """True for a run of an `is-leader` line whose exit code 0 proves a success; see `shown_state`."""
+KNOWN_CODE_FACTS: Facts = frozendict({CODE_KNOWN: True})
 
 
 def decode_facts(value: object = None) -> Facts:

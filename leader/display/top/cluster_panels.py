@@ -23,7 +23,9 @@ NODES_SHARE = 0.45
 
 
 def cluster_panels(view: ClusterStatusView, layout: Layout) -> list[ScreenLine]:
-    """Draw both panels side by side."""
+    """Draw both panels side by side, unless the header stands in for them."""
+    if layout.is_cluster_folded:
+        return []
     has_details = layout.width >= MIN_WIDTH_FOR_DETAILS
     width = layout.width // 2 if has_details else int(NODES_SHARE * layout.width)
     return side_by_side(

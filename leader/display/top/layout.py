@@ -36,6 +36,7 @@ MIN_JOB_PANEL_ROWS = FRAME_ROWS + 6
 """The command, the crontab line, the column titles and three runs."""
 MIN_HEADER_ROWS = 4
 """The headline, the worst problem, its remedy and a second problem."""
+RECENT_EVENT_MS = 600_000
 QUIET_HEADER_ROWS = 2
 """The headline and the safeguards."""
 HEIGHT_SHARE = 4
@@ -70,9 +71,8 @@ class Layout(NamedTuple):
         job_lines = layout._shared_rows - QUIET_HEADER_ROWS - MIN_JOB_PANEL_ROWS * layout._has_events_below  # noqa: SLF001
         if not layout.has_panels or job_lines >= min(layout.job_count, AMPLE_JOB_LINES):
             return layout
-        has_fault = any(node.has_fault for node in describe_nodes(view)) or any(
-            server.fault for server in describe_server_states(view)
-        )
+        server_faults = (server.fault for server in describe_server_states(view))
+        has_fault = any(server_faults) or any(node.has_fault for node in describe_nodes(view))
         return layout._replace(is_cluster_folded=not has_fault)
 
     @property
@@ -114,7 +114,7 @@ class Layout(NamedTuple):
         """The rows that it may take for problems and notes."""
         return self._header_rows(MIN_JOB_LINES)
 
-    def overview_rows(self, other_rows: int, table_lines: int, *, has_recent_event: bool) -> PanelRows:
+    def overview_rows(self, other_rows: int, table_lines: int, event_age_ms: int) -> PanelRows:
         """Share out the rows of the first screen. `other_rows` are those of the header and a notification."""
         left = self._shared_rows - other_rows
         if self._has_events_below:
@@ -125,7 +125,7 @@ class Layout(NamedTuple):
         if self._has_room_for_job_panel and spare >= MIN_JOB_PANEL_ROWS:  # a high and narrow terminal
             return PanelRows(events_above=USUAL_EVENT_ROWS, job=spare)
         rows = max(minimum, min(left - table_lines, self.height // HEIGHT_SHARE))
-        job_lines = min(table_lines, USUAL_JOB_LINES if has_recent_event else AMPLE_JOB_LINES)
+        job_lines = min(table_lines, USUAL_JOB_LINES if event_age_ms < RECENT_EVENT_MS else AMPLE_JOB_LINES)
         return PanelRows(events_above=rows if left - rows >= job_lines else 0)
 
     def enlarged_jobs_rows(self, other_rows: int) -> PanelRows:

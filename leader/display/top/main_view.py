@@ -8,7 +8,6 @@ from textual.app import ComposeResult
 from textual.containers import Vertical
 from textual.widgets import Static
 
-from leader.base.durations import MINUTE_MS
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.job_list import ENDED_NOTE, JobStatusPresenter
@@ -28,7 +27,6 @@ from leader.display.top.model import DashboardStateCache
 from leader.display.top.panes import (
     ELECTIONS,
     EVENTS,
-    JOB_COLUMNS,
     JOBS,
     NODES,
     OVERVIEW,
@@ -39,9 +37,6 @@ from leader.display.top.panes import (
     sized_columns,
 )
 from leader.display.top.widgets import LinesWidget, LiveTable, PaneTable, update_if_changed
-from leader.model.runs import ENDED
-
-RECENT_EVENT_MS = 10 * MINUTE_MS
 
 
 class RowOrder(NamedTuple):
@@ -122,11 +117,11 @@ class MainView(Vertical):
         other_rows = len(header) + -(-len(status_line) // layout.width)
         rows = PanelRows()
         if has_panels:
-            newest = state.events.cluster_events(view, state.names)[:1]
-            is_recent = any(wall_ms - event.at_ms < RECENT_EVENT_MS for event in newest)
-            rows = layout.overview_rows(
-                other_rows, layout.job_count or len(view.elections), has_recent_event=is_recent
+            events, lines = (
+                state.events.cluster_events(view, state.names),
+                layout.job_count or len(view.elections),
             )
+            rows = layout.overview_rows(other_rows, lines, wall_ms - events[0].at_ms if events else wall_ms)
         elif self.pane == JOBS:
             rows = layout.enlarged_jobs_rows(other_rows)
         self._header.show(header, dimmed=dimmed)
@@ -142,10 +137,7 @@ class MainView(Vertical):
         now_ms = data.verdict.report.now_ms if data.offline_message else data.wall_ms
         return [
             *election_panel(view, data.history.leaderships, now_ms, layout.width),
-            *self._cluster_lines.get(
-                (self._state.view, layout),
-                lambda: cluster_panels(view, layout) if layout.cluster_rows else [],
-            ),
+            *self._cluster_lines.get((self._state.view, layout), lambda: cluster_panels(view, layout)),
             *(self._events(data, (layout.width, rows.events_above)) if rows.events_above else ()),
         ]
 
@@ -181,9 +173,8 @@ class MainView(Vertical):
         data = DashboardPaneData(view, state.names, events, jobs, wall_ms)
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
-        columns = list(
-            self._columns.get((self.rows_pane, jobs, state.names), lambda: sized_columns(pane, data))
-        )
+        inputs = self.rows_pane, jobs, state.names
+        columns = list(self._columns.get(inputs, lambda: sized_columns(pane, data)))
         if order.column is not None:  # this column is never dropped
             title = columns[order.column].title + ("v" if order.is_reversed else "^")
             columns[order.column] = replace(columns[order.column], title=title, rank=0, implied_value="")
@@ -196,7 +187,7 @@ class MainView(Vertical):
         frame = (
             Frame(str(self.rows_pane or JOBS), pane.title, StyledText(caption, "dim")) if is_framed else None
         )
-        has_ended = pane.columns is JOB_COLUMNS and any(ENDED in job.status.recent for job in jobs.values())
+        has_ended = self.rows_pane in (OVERVIEW, JOBS) and any(job.has_ended_runs for job in jobs.values())
         self.table.note = ENDED_NOTE if has_ended else ""
         self.table.show(columns, rows, dimmed=not state.is_online, caption=caption, frame=frame)
 

@@ -1,6 +1,7 @@
 """The counts of run outcomes, for the metrics."""
 
-from collections import Counter, OrderedDict, deque
+import asyncio
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 
 from leader.base import clock
@@ -8,12 +9,13 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.durations import MILLISECOND_NS
 from leader.election.rules.events import Instant
 from leader.jobs.claims.run_cache import MAX_CACHED_RUNS
-from leader.jobs.history.store import OTHER_WRITE_DELAY_NS
 from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import ENDED, MAX_STORED_RUNS, JobKey, RunRecord, RunState, shown_state
 from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 COUNTED_STATES = (*(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN)), ENDED)
+FACTS_DELAY_S = 2
+"""Only the history tells another node's success from an ended run, and it arrives a little later."""
 MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)
 """As many runs as a full cache contains: the starts and the missed runs of every job."""
 
@@ -23,25 +25,14 @@ class RunOutcomeCounter:
 
     def __init__(self, find_run: Callable[[JobKey, str], JobHistoryEntry | None] = lambda *_: None) -> None:
         self._find_run = find_run
-        self._ended = deque[tuple[Instant, RunRecord]]()
-        """Ended runs that are not yet counted. The history may yet show that they have succeeded."""
         self._started_at = clock.now_ns()
         self._counted_ranks = OrderedDict[str, int]()
         """The highest state rank of each run, least recently seen first.
 
         It is separate from the cache, because a server may return runs that the cache has evicted.
         """
-        self._counts: dict[str, Counter[str]] = {}
-
-    @property
-    def counts(self) -> dict[str, Counter[str]]:
+        self.counts: dict[str, Counter[str]] = {}
         """Outcomes since startup, by job. The oldest jobs are evicted if there are too many."""
-        while self._ended and clock.now_ns() - self._ended[0][0] >= OTHER_WRITE_DELAY_NS:
-            _, run = self._ended.popleft()
-            recorded = self._find_run((run.job, run.election), run.nonce)
-            if run.job in self._counts:
-                self._counts[run.job]["done" if recorded and recorded.shown_state == "done" else ENDED] += 1
-        return self._counts
 
     def count(self, runs: Iterable[RunRecord], now: Instant) -> None:
         """Count each new outcome once, skipping runs from before this agent started."""
@@ -59,7 +50,11 @@ class RunOutcomeCounter:
             # Like a skipped run, a cancelled wait has no outcome.
             is_cancelled = run.state is RunState.STOPPED and run.code == CANCELLED_WAIT_CODE
             if run.state in COUNTED_STATES and is_new and is_recent and not is_cancelled:
-                if (state := shown_state(run.nonce, run.state, is_code_known=run.is_code_known)) == ENDED:
-                    self._ended.append((now, run))
+                if shown_state(run.nonce, run.state, is_code_known=run.is_code_known) == ENDED:
+                    asyncio.get_running_loop().call_later(FACTS_DELAY_S, self._count_ended, run)
                 else:
-                    self.counts[run.job][state] += 1
+                    self.counts[run.job][run.state] += 1
+
+    def _count_ended(self, run: RunRecord) -> None:
+        recorded = self._find_run((run.job, run.election), run.nonce)
+        self.counts.get(run.job, Counter())[recorded.shown_state if recorded else ENDED] += 1
