@@ -137,8 +137,8 @@ def _describe_other_jobs(jobs: Sequence[JobStatusPresenter], *, is_all: bool) ->
         share = "all" if count == len(jobs) else f"{count} of them"
         return StyledText(f"and {len(jobs)} more, {share} with a problem: leader jobs", "yellow")
     total = format_count(len(jobs), "job") if is_all else f"and {len(jobs)} more"
-    counts = Counter("disabled" if job.status.disabled else job.result().text for job in jobs)
-    results = ", ".join(f"{count} {result}" for result, count in counts.most_common())
+    counts = Counter("disabled" if job.status.disabled else job.result().text for job in jobs).most_common()
+    results = ", ".join(f"{count} {result}" for result, count in counts)
     # During an outage, no job is fine.
     state = "" if any(job.is_in_outage for job in jobs) else f" ({results})"
     return StyledText(f"{total}{state}: leader jobs", "" if is_all else "dim")
