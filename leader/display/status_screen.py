@@ -38,8 +38,8 @@ def terminal_status(
 ) -> list[OutputPart]:
     """Summarize the verdict, the election, the services, the jobs and the safeguards, in that order.
 
-    All jobs are listed only if that takes at most 24 lines. Otherwise those in trouble get the lines
-    that are left on a terminal of this `size`, so the verdict does not scroll away.
+    All jobs are listed only if that takes at most 24 lines, without the problems. Otherwise those in trouble
+    get the lines that are left on a terminal of this `size`, so the verdict does not scroll away.
     """
     view, (width, height) = verdict.view, size
     if verdict.is_pending:
@@ -52,7 +52,8 @@ def terminal_status(
     if not jobs:
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
-    usual_lines = free_lines - max(0, height - USUAL_HEIGHT)
+    verdict_height = _count_lines(list(verdict_lines(verdict)), width)
+    usual_lines = free_lines - max(0, height - USUAL_HEIGHT - verdict_height + 1)
     job_lines = list(_job_lines(verdict, jobs, len(jobs))) if len(jobs) <= usual_lines else []
     if not job_lines or _count_lines(job_lines, width) > usual_lines:
         row_count = min(sum(map(_is_in_trouble, jobs)), max(MIN_JOB_ROWS, free_lines))

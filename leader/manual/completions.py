@@ -21,7 +21,7 @@ _leader() {
         return
     done
     mapfile -t COMPREPLY < <(_TYPER_COMPLETE_ARGS=$line "$1" 2>/dev/null | cut -f1)
-    # Bash replaces only $2, which is the part after the colon in python@app:3.
+    # Bash replaces only $2, which is the part after the = in --election=default.
     local word=${line##* }
     COMPREPLY=("${COMPREPLY[@]#"${word%"$2"}"}")
 }
