@@ -25,10 +25,10 @@ pytestmark = [pytest.mark.xdist_group("completions"), pytest.mark.needs("zsh", "
 BIN = Path(sys.executable).parent
 CRONTAB = """LEADER_SOCKET={socket}
 SHELL={bin}/leader-once
-@yearly {user} /srv/dump a
-@yearly {user} /srv/dump b
+@yearly {user} php artisan dump:shop
+@yearly {user} php artisan dump:blog
 """
-"""Its jobs have the short names `dump@jobs:3` and `dump@jobs:4`."""
+"""Its jobs have the short names `artisan-dump-shop` and `artisan-dump-blog`."""
 PROMPT = "ready>"
 SHELLS = {
     "bash": (
@@ -124,8 +124,8 @@ def complete(shell: Terminal, typed: str) -> str:
         ("leader status rep", "orts"),
         ("leader forget ", "web-1"),
         ("leader job logs ni", "ghtly"),
-        ("leader job logs dump@", "jobs:"),
-        ("leader job logs dump@jobs:4", ""),
+        ("leader job logs art", "isan-dump-"),
+        ("leader job logs artisan-dump-b", "log"),
         ("leader agent --config rep", "ort.toml"),
         ("leader agent --config=rep", "ort.toml"),
         ("leader doctor rep", "ort.toml"),

@@ -79,7 +79,7 @@ def test_missed_run_is_a_warning_even_after_a_later_success(long_lease: Cluster)
     wait_for_health(standby, WARNING, "LEADER WARNING - job report was missed ")
     until(lambda: now_ns() > gap_end, "a new call is no longer a late start of the missed run")
     assert leader.run("once", "report", "--gap", "0s", "--", "true").code == OK
-    wait_for_health(standby, WARNING, "LEADER WARNING - job report had 1 missed run in the last hour")
+    wait_for_health(standby, WARNING, "LEADER WARNING - job report had 1 missed run in the last 10 minutes")
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ def test_disabled_line_matches_its_disable_and_the_released_inventory(sample):
     job = inventory.lines[1].job
     line = read_table(sample, DISABLED_LINE_SCHEMA)[f"{job}:default"]
     assert line.since_ms == read_table(sample, DISABLE_SCHEMA)[f"{job}:default"].since_ms
-    assert line.fingerprint == line_fingerprints(inventory)[job, "default"]
+    assert line.fingerprint == line_fingerprints(inventory)[job, "default"][0]
 
 
 def test_runs_of_a_claiming_line_are_ended_or_missed(sample):

@@ -78,6 +78,6 @@ def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):
     terminal_health = node.run("sh -c 'TERM=dumb leader health'").output
     page_header = page_without_links(node).partition("</header>")[0]
     for text in (node.terminal_output("leader status"), terminal_health, health(node), page_header):
-        assert "5 recovered jobs had missed runs in the last hour: a, b, c and 2 more" in text
-        assert text.count("in the last hour") == 1
+        assert "5 recovered jobs had missed runs in the last 10 minutes: a, b, c and 2 more" in text
+        assert text.count("in the last 10 minutes") == 1
     assert [problem["job"] for problem in node.get("/v1/problems")["problems"]] == list("abcde")

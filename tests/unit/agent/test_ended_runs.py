@@ -1,5 +1,6 @@
-"""No response of a real agent gives the run of an `is-leader` line an exit code, or calls it a success."""
+"""No response of a real agent gives a run with an unknown result an exit code, or calls it a success."""
 
+import asyncio
 import json
 import re
 from dataclasses import replace
@@ -32,8 +33,9 @@ def line_run(state=RunState.DONE, seconds_ago=0):
 
 
 @pytest.fixture(autouse=True)
-async def events(agent):
+async def events(agent, monkeypatch):
     """Let the line's run end, and return the events about that."""
+    monkeypatch.setattr("leader.jobs.history.run_counter.FACTS_DELAY_S", 0)
     events = []
     agent.records.loaded.set()
     agent.event_bus.subscribe(events.append)
@@ -75,6 +77,7 @@ async def test_job_list_has_ended_run_without_exit_code(get, schema):
 
 async def test_metrics_count_ended_run_and_have_no_last_success(get):
     """A rule about the age of the last success therefore cannot fire."""
+    await asyncio.sleep(0.01)
     text = await get("/metrics")
     assert re.findall(r'^leader_job_runs_total\{.*result="(\w+)".*\} 1', text, re.MULTILINE) == ["ended"]
     assert "leader_job_last_duration_seconds{" in text

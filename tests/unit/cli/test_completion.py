@@ -25,13 +25,13 @@ DOCUMENT = {
         {"job": "`id`"},
         {"job": "hidden", "removed": True, "cleared_ms": 1},
     ],
-    "short_names": {DUMP: "pg_dump@app:3", "nightly": "a b"},
+    "short_names": {DUMP: "pg_dump-nll2", "nightly": "a b"},
 }
 """Has the fields of several responses. A shell would misread some of the names."""
 NAMES = {
     "ELECTION": ["default", "reports"],
     "NODE": ["web-1", "web-2"],
-    "JOB": ["nightly", DUMP, "pg_dump@app:3"],
+    "JOB": ["nightly", DUMP, "pg_dump-nll2"],
 }
 
 

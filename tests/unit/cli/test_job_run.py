@@ -71,8 +71,11 @@ def run_short_name(tmp_path, monkeypatch):
     return run
 
 
+APP_SYNC = job_name_for_line(USER, "default", b"app sync")[:8]
+
+
 @pytest.mark.parametrize(
-    ("typed", "command", "number"), [("dump", "dump shop", 2), ("app@jobs:3", "app sync", 3)]
+    ("typed", "command", "number"), [("dump", "dump shop", 2), (APP_SYNC, "app sync", 3)]
 )
 def test_short_name_runs_the_line_that_the_crontabs_confirm(run_short_name, typed, command, number):
     """The agent's line number is ignored."""
@@ -81,7 +84,7 @@ def test_short_name_runs_the_line_that_the_crontabs_confirm(run_short_name, type
 
 @pytest.mark.parametrize(
     ("typed", "command"),
-    [("dump", "app wipe"), ("app", "app wipe"), ("app@jobs:9", "app wipe"), ("report", "report all")],
+    [("dump", "app wipe"), ("app", "app wipe"), (APP_SYNC, "app wipe"), ("report", "report all")],
     ids=["other-program", "ambiguous", "other-line", "chosen-name"],
 )
 def test_agent_cannot_choose_the_line_of_a_short_name(run_short_name, typed, command):

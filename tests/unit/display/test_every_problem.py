@@ -348,13 +348,13 @@ def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
 
 @pytest.mark.parametrize("kind", ProblemKind)
 def test_problem_is_named_by_every_view_and_leaves_no_trace(kind: ProblemKind) -> None:
-    """Events are only sent. A lost run stays listed for an hour."""
+    """Events are only sent. A lost run stays listed for ten minutes."""
     cluster = Cluster([SYNC])
     cluster.run(3)
     assert_calm(cluster)
 
     FAULTS[kind](cluster)
-    cluster.run(15)
+    cluster.run(5 if kind == ProblemKind.LOST_RUNS else 15)
     if properties_of(kind).is_event:
         assert_calm(cluster)
     else:

@@ -38,8 +38,7 @@ def test_header_leaves_six_lines_to_the_jobs_or_two_if_it_has_problems(size, job
         ((80, 24), 1, 1, 6, 0, 0),
         ((80, 24), 6, 1, 4, 0, 0),
         ((80, 24), 50, 1, 3, 0, 0),
-        ((80, 24), 50, 7, 3, 0, 0),
-        ((80, 24), 50, 8, 0, 0, 0),
+        ((80, 24), 50, 3, 0, 0, 0),
         ((80, 30), 50, 1, 3, 0, 0),
         ((80, 31), 50, 1, 5, 0, 0),
         ((80, 29), 1, 1, 7, 0, 0),
@@ -56,8 +55,17 @@ def test_header_leaves_six_lines_to_the_jobs_or_two_if_it_has_problems(size, job
 def test_overview_gives_spare_rows_to_events_and_the_selected_job(
     size, jobs, header_rows, events_above, events_below, job
 ):
-    """Jobs always keeps at least one line."""
-    assert Layout(*size, 3, jobs).overview_rows(header_rows, jobs) == (events_above, events_below, job)
+    """There is a recent event. Jobs still keeps six lines."""
+    assert Layout(*size, 3, jobs).overview_rows(header_rows, jobs, 0) == (events_above, events_below, job)
+
+
+def test_events_give_way_to_many_jobs_ten_minutes_after_the_last_one():
+    """A few jobs do not need the rows."""
+    rows = [
+        Layout(80, 24, 3, jobs).overview_rows(1, jobs, age_ms)
+        for jobs, age_ms in ((19, 599_000), (19, 600_000), (3, 600_000))
+    ]
+    assert [bool(each.events_above) for each in rows] == [True, False, True]
 
 
 @pytest.mark.parametrize(("size", "rows"), [((80, 30), 21), ((79, 30), 0), ((80, 29), 0)])

@@ -86,7 +86,7 @@ def test_jobs_with_the_same_problem_share_a_note() -> None:
     jobs = [JobStatusPresenter(replace(SCHEDULED, job=each.job), each, WALL_MS) for each in problems]
     assert [note.text for note in job_notes(jobs)] == [
         "each of a, b, c and 2 more was missed",
-        "4 recovered jobs had missed runs in the last hour: r2, r3, r4 and 1 more",
+        "4 recovered jobs had missed runs in the last 10 minutes: r2, r3, r4 and 1 more",
     ]
 
 

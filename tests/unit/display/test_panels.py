@@ -18,6 +18,7 @@ from leader.display.top.events import leader_events
 from leader.display.top.layout import Layout
 from leader.display.top.model import DashboardStateCache
 from leader.http_server.http import json_line
+from leader.model.job_status import JobDisableRecord, JobRunSummary
 from leader.problems.model import Problem
 from tests.support.polling import eventually
 from tests.unit.display.examples import (
@@ -121,23 +122,51 @@ PANEL_TITLES = "1 Election", "2 Nodes", "3 Redis servers", "4 Events", "5 Jobs"
 
 @pytest.mark.parametrize(
     ("size", "job_count", "has_panels"),
-    [((80, 24), 8, True), ((80, 22), 2000, True), ((80, 21), 1, False), ((79, 50), 1, False)],
+    [((80, 24), 5, True), ((80, 22), 2, True), ((80, 21), 1, False), ((79, 50), 1, False)],
 )
-async def test_panels_need_80x22_however_many_jobs_there_are(size, job_count, has_panels) -> None:
+async def test_panels_need_80x22(size, job_count, has_panels) -> None:
     """A terminal of 24 rows has only 23 inside tmux."""
     async with top(agent_with_jobs(THREE, job_count), size) as pilot:
         await shows(pilot, "? help", "web-1", "task-0000")
         assert {title in screen(pilot) for title in PANEL_TITLES} == {has_panels}
 
 
-async def test_jobs_scroll_in_their_panel_and_key_5_enlarges_them() -> None:
-    """The frame counts those that are out of view."""
-    async with top(agent_with_jobs(THREE, 15)) as pilot:
-        await shows(pilot, *PANEL_TITLES, "task-0006", "15 jobs", "↓ 8 below")
+async def test_jobs_get_the_room_of_uneventful_panels_until_a_fault_brings_them_back() -> None:
+    """The header stands in for the nodes and servers. The frame counts the jobs that are out of view."""
+    agent = agent_with_jobs(THREE, 15)
+    async with top(agent) as pilot:
+        await shows(pilot, "1 Election", "3 of 3", "task-0011", "15 jobs", "↓ 3 below")
+        assert [title for title in PANEL_TITLES if title in screen(pilot)] == ["1 Election", "5 Jobs"]
         await pilot.press("end")
-        await shows(pilot, *PANEL_TITLES, "task-0014", "↑ 8 above")
+        await shows(pilot, "task-0014", "↑ 3 above")
+        agent.view = SERVER_DOWN
+        await shows(pilot, "2 Nodes", "3 Redis servers", "silent for")
         await pilot.press("5")
         await shows(pilot, "task-0000", "task-0014")
+
+
+@pytest.mark.parametrize("size", [(80, 24), (100, 30), (140, 40)])
+async def test_columns_of_the_jobs_are_the_same_in_every_state(size) -> None:
+    """People look for a value where they last saw it."""
+    run = JobRunSummary("id", "done", "web-1", 1, WALL_MS - 52_000, 900, 0, manual=False)
+    done = replace(SCHEDULED, recent=("done",), last_result=run)
+    failure = replace(run, state="failed", code=127, duration_ms=3_700_000)
+    states = {
+        "never run": SCHEDULED,
+        "done": done,
+        "running": replace(done, running=(replace(run, state="running", node="web-3"),)),
+        "exit 127": replace(done, recent=("failed",) * 10, last_result=failure, failure=failure),
+        "interrupted": replace(done, last_result=replace(run, state="interrupted")),
+        "disabled": replace(done, disabled=JobDisableRecord(WALL_MS, None, "", "root", "a")),
+    }
+    titles = set()
+    for text, job in states.items():
+        agent = FakeAgent(THREE)
+        agent.job_report = replace(JOBS, jobs=(job,))
+        async with top(agent, size) as pilot:
+            await shows(pilot, " RECENT ", text)
+            titles.add(next(line for line in screen(pilot).splitlines() if " RECENT " in line))
+    assert len(titles) == 1, titles
 
 
 async def test_enlarging_the_jobs_keeps_the_filter_and_the_selected_job() -> None:
@@ -154,29 +183,26 @@ async def test_enlarging_the_jobs_keeps_the_filter_and_the_selected_job() -> Non
 
 @pytest.mark.parametrize("cluster_size", [1, 3, 200])
 @pytest.mark.parametrize("job_count", [0, 1, 15, 2000])
-def test_every_size_with_panels_leaves_events_and_two_jobs_below_a_full_header(
-    cluster_size, job_count
-) -> None:
+def test_every_size_with_panels_leaves_two_jobs_below_a_full_header(cluster_size, job_count) -> None:
     """A notification takes one of those two lines."""
     view = replace(THREE, nodes=THREE.nodes[:1] * cluster_size, instances=THREE.instances[:1])
     for size in product((80, 119, 120), range(22, 70)):
         layout = Layout().updated(size, view, job_count)
         header_rows = min(layout.max_header_rows, max(6, layout.height // 4))
         for other_rows, job_lines in ((header_rows, 2), (header_rows + 1, 1)):
-            rows = layout.overview_rows(other_rows, job_count or 1)
+            rows = layout.overview_rows(other_rows, job_count or 1, 0)
             used = other_rows + 4 + layout.cluster_rows + rows.events_above + rows.job + 1
             assert layout.has_panels
-            assert max(rows.events_above, rows.events_below) >= 3
             assert layout.height - used - 3 >= min(job_lines, job_count or 1), size
 
 
 @pytest.mark.parametrize("view", [THREE, SERVER_DOWN, NO_MAJORITY, VACANT, with_long_names(large(50, 200))])
-async def test_80x24_keeps_all_panels_and_shows_two_problems_and_a_remedy(view) -> None:
+async def test_80x24_shows_two_problems_and_a_remedy(view) -> None:
     """The further problems are too long for the header, and the jobs scroll."""
     agent = agent_with_jobs(view, 2000)
     agent.problems = tuple(Problem("drift", f"drift {n} " + "word " * 60, subject=str(n)) for n in range(5))
     async with top(agent) as pilot:
-        await shows(pilot, *PANEL_TITLES, "task-0000", "task-0001", "below", "? help")
+        await shows(pilot, "1 Election", "5 Jobs", "task-0000", "task-0001", "below", "? help")
         titles = [line.split(" ")[0] for line in screen(pilot).partition("╭")[0].splitlines()]
         first, remedy, second, *_ = filter(None, titles)
         assert ({first, second} <= {"critical", "warning"}, remedy) == (True, "do")

@@ -62,10 +62,20 @@ def test_healthy_status_begins_with_the_election_and_has_no_term_or_build_number
     assert lines[-1] == "5 safeguards are on; lease 10s; leader 0.1.0"
 
 
-def test_higher_terminal_lists_more_jobs() -> None:
-    """The jobs get the lines that are left above the prompt."""
-    assert len(status_lines(AWS, jobs=200)) == LINES_ABOVE_PROMPT
-    assert len(status_lines(AWS, jobs=200, size=(140, 40))) == 39
+@pytest.mark.parametrize("size", [(80, 24), (140, 60)])
+def test_healthy_status_fits_24_lines_on_any_terminal(size: tuple[int, int]) -> None:
+    """It lists all jobs, or else only counts them."""
+    for count in range(1, 30):
+        lines = status_lines(AWS, jobs=count, size=size)
+        listed = sum(line.startswith("job-") for line in lines)
+        assert len(lines) <= LINES_ABOVE_PROMPT
+        assert (listed, f"{count} jobs ({count} done): leader jobs" in lines) in ((count, False), (0, True))
+
+
+def test_higher_terminal_lists_more_failing_jobs() -> None:
+    """They get the lines that are left above the prompt."""
+    assert len(status_lines(AWS, jobs=200, failing=99)) == LINES_ABOVE_PROMPT
+    assert len(status_lines(AWS, jobs=200, failing=99, size=(140, 40))) == 39
 
 
 @pytest.mark.parametrize("width", [44, 60, 80, 140])
@@ -94,13 +104,14 @@ def test_status_of_a_large_cluster_fits_one_screen_with_the_faulty_node_first() 
 
 def test_status_of_many_jobs_fits_one_screen_with_the_failing_ones_first() -> None:
     """Otherwise the verdict would scroll away."""
-    for failing in (0, 1, 2, 3, 50):
+    for failing in (1, 2, 3, 50):
         lines = status_lines(jobs=200, failing=failing)
         assert len(lines) <= LINES_ABOVE_PROMPT, "\n".join(lines)
         rows = [line.split()[0] for line in lines if line.startswith("job-")]
         assert rows[0] == f"job-{(200 - failing) % 200:03}"
-        others = f"{failing - len(rows)} of them" if failing > len(rows) else "none"
-        assert f"and {200 - len(rows)} more, {others} with a problem: leader jobs" in lines
+        hidden, rest = failing - len(rows), 200 - len(rows)
+        others = f", {hidden} of them with a problem" if hidden else f" ({rest} done)"
+        assert f"and {rest} more{others}: leader jobs" in lines
 
 
 def test_status_says_why_a_node_is_not_ready_and_names_other_versions() -> None:

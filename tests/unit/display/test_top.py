@@ -11,7 +11,6 @@ import pytest
 
 from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import LeadershipHistoryView
-from leader.display.table import EMPTY_VALUE, StyledText
 from leader.display.top.app import OFFLINE_MESSAGE, TopApp
 from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
 from leader.display.top.widgets import LiveTable
@@ -39,7 +38,7 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
     def current_screen() -> str:
         # A column keeps the width of a row that an earlier frame showed, and a busy machine skips frames.
         for table in pilot.app.query(LiveTable):
-            table._widest, table._min_name_width = [("", StyledText(EMPTY_VALUE))] * len(table._widest), 1
+            table._widths = [column.usual_width for column in table._columns]
             table.draw(dimmed=table.dimmed)
         return screen(pilot)
 

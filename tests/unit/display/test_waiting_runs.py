@@ -62,7 +62,7 @@ async def test_top_names_the_awaited_job_in_the_list_and_on_the_jobs_screen():
 
     agent = agent_with(replace(JOBS, jobs=(UPLOAD,)))
     agent.annotations = annotations
-    async with top(agent) as pilot:
+    async with top(agent, (140, 24)) as pilot:
         await shows(pilot, "waiting for dump")
         await pilot.press("enter")
         await shows(pilot, "UTC: waiting for dump", "UTC  waiting for dump")

@@ -30,7 +30,7 @@ def received(*problems: Problem) -> list[Problem]:
 def test_folded_lost_runs_show_short_names_and_link_exact_ones():
     """The page links each name to its job."""
     (folded,) = fold_lost_runs(received(DUMP, PERSONAL))
-    assert folded.message.endswith("in the last hour: dump, call-555")
+    assert folded.message.endswith("in the last 10 minutes: dump, call-555")
     assert folded.jobs == ("dump-aaaaaaaaaa", "call-555-aaaaaaaaaa")
 
 

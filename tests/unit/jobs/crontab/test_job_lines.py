@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.guards.line_name import job_name_for_line
 from leader.jobs.crontab.job_lines import (
     find_local_jobs,
     read_claiming_commands,
@@ -54,7 +55,7 @@ def test_typed_name_finds_exact_and_short_names(tmp_path, monkeypatch):
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     lines = ("pg_dump shop", "pg_dump blog", "LEADER_JOB=db-statistics analyze")
     CrontabTree(tmp_path).write(SHELL + "".join(f"@daily root {line}\n" for line in lines))
-    names = ("pg_dump", "pg_dump@jobs:3", "db-statistics", "db")
+    names = ("pg_dump", job_name_for_line("root", "default", b"pg_dump blog")[:12], "db-statistics", "db")
     assert [len(find_local_jobs(name, str(tmp_path / "socket"))) for name in names] == [2, 1, 1, 0]
 
 

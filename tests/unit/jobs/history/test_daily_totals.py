@@ -144,10 +144,9 @@ def test_runs_of_a_line_count_as_ended_and_keep_their_durations(job: CountedJob)
 
 
 def test_ended_runs_never_count_as_done_after_a_change_to_leader_once(job: CountedJob) -> None:
-    """The totals begin anew with the runs in the history."""
+    """That also holds after they have left the history."""
     job.add(*map(line_run_at, range(30)))
     for count in range(1, 20):
         job.add(run_at(30 + count))
         (day,) = job.totals.views(NOW_MS)
-        assert (day.done, day.ended) in ((0, 30 + count), (count, 0))
-    assert day.done == count
+        assert (day.done, day.ended) == (count, 30)

@@ -27,7 +27,7 @@ NOW_MS = 1_800_000_000_000
 OLD = GuardedCrontabLine("php-aaaaaaaaaa", file="/etc/cron.d/app")
 NEW, NEWEST = replace(OLD, job="php-bbbbbbbbbb"), replace(OLD, job="php-cccccccccc")
 DISABLE = JobDisableRecord(NOW_MS - 1000, None, "harmful", "root", "a")
-FINGERPRINT = line_fingerprints(CrontabInventory((OLD,)))[OLD.job_key]
+FINGERPRINT, TASK_FINGERPRINT = line_fingerprints(CrontabInventory((OLD,)))[OLD.job_key]
 
 
 class Node(InMemoryRecords):
@@ -37,11 +37,9 @@ class Node(InMemoryRecords):
         super().__init__()
         self.now_ns, self.syncs, self.can_sync, self.sync_problem = 0, 0, True, ""
         self.lines = ReplicatedRecordTable(DISABLED_LINE_SCHEMA)
-        self.crontabs, self.dead = {}, set()
+        self.crontabs = {}
         self.history = JobHistoryStore(self, no_crontabs())
-        cluster = SimpleNamespace(
-            inventories=lambda: self.crontabs, alive=lambda: self.crontabs.keys() - self.dead
-        )
+        cluster = SimpleNamespace(inventories=lambda: self.crontabs, alive=lambda: self.crontabs.keys())
         self.carry_over = DisableCarryOver("a", self.history, self, cluster)
 
     def table(self, schema):
@@ -97,7 +95,7 @@ async def test_disable_follows_two_edits_in_a_row(node, caplog):
     """Each copy is recorded at once, and costs one sync. An unchanged crontab costs none."""
     caplog.set_level("INFO", "leader")
     await node.check()
-    assert (node.stored_line(), node.syncs) == ((DISABLE.since_ms, FINGERPRINT), 0)
+    assert (node.stored_line(), node.syncs) == ((DISABLE.since_ms, FINGERPRINT, TASK_FINGERPRINT), 0)
     assert not node.carry_over.is_pending(OLD.job_key, 0)
     for line in (NEW, NEWEST):
         node.deploy(line)
@@ -108,6 +106,23 @@ async def test_disable_follows_two_edits_in_a_row(node, caplog):
     assert node.syncs == 2
     assert node.carry_over.copies_of(NEW.job_key) == [OLD.job_key, NEWEST.job_key]
     assert [record.fields["job"] for record in caplog.records] == [NEW.job, NEWEST.job]
+
+
+async def test_disable_that_0_10_has_recorded_follows_a_deploy_that_comes_with_the_upgrade(node):
+    """No agent of this release has seen the old line."""
+    node.lines.put(record_key(OLD.job_key), DisabledLine(DISABLE.since_ms, FINGERPRINT))
+    node.deploy(replace(NEW, label="cron.php-aaaa"))
+    await node.check()
+    assert node.disable_of(NEW) == DISABLE
+
+
+async def test_disable_does_not_follow_to_another_task_of_the_same_program(node):
+    """The fingerprint of 0.10 is the same for both."""
+    node.deploy(replace(OLD, label="purge-aaaa"))
+    await node.check()
+    node.deploy(replace(NEW, label="report-bbbb"))
+    await node.check()
+    assert node.disable_of(NEW) is None
 
 
 async def test_disable_is_carried_over_while_the_sync_keeps_failing(node):
@@ -198,28 +213,6 @@ async def test_node_writes_its_fingerprint_once_for_each_return_of_line_or_disab
     node.disable(OLD, None)
     node.disable(OLD)
     assert await is_overwritten()
-
-
-@pytest.mark.parametrize(("dead", "expected"), [(set(), (DISABLE.since_ms, FINGERPRINT)), ({"b"}, None)])
-async def test_node_without_the_line_records_that_of_a_live_node(node, dead, expected):
-    """That node may run 0.9, which records nothing."""
-    node.deploy()
-    node.deploy(OLD, node="b")
-    node.dead = dead
-    await node.check()
-    assert node.stored_line() == expected
-
-
-async def test_line_of_another_node_is_not_added_to_a_full_table(node):
-    """It would evict a record, which its node would then write again."""
-    node.deploy()
-    node.deploy(OLD, node="b")
-    node.lines.schema = replace(DISABLED_LINE_SCHEMA, max_records=1)
-    node.lines.put("zip-aaaaaaaaaa:default", DisabledLine(1, "other"))
-    writes = []
-    node.lines.listeners.append(writes.append)
-    await node.check()
-    assert writes == []
 
 
 async def test_removed_line_loses_its_fingerprint_after_the_timeout(node):

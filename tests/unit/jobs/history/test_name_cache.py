@@ -28,7 +28,7 @@ def test_first_run_of_a_scheduled_job_reuses_the_names():
     histories[DUMP, "default"] = None
     assert cache.current() is names
     histories["dump", "default"] = None
-    assert cache.current().shown(DUMP) == "dump@app:3"
+    assert cache.current().shown(DUMP) == "dump-aaaa"
 
 
 def test_job_without_line_gets_its_short_name_once_its_removal_is_recorded():

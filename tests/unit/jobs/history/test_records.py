@@ -1,6 +1,7 @@
 """The stored formats of the job tables: what their decoders ignore, clean and reject."""
 
 import json
+from itertools import permutations
 
 import pytest
 
@@ -39,11 +40,11 @@ def changed(row: list, index: int, value: object) -> list:
 @pytest.mark.parametrize(
     ("schema", "stored", "newer"),
     [
-        (HISTORY_SCHEMA, ["a", "b", [RUN], 1, 2, 3, 4], ["a", "b", [[*RUN, NEW]], 1, 2, 3, 4, NEW]),
-        (DISABLE_SCHEMA, DISABLE, [*DISABLE, NEW]),
-        (DISABLE_ALL_SCHEMA, [DISABLE, False], [[*DISABLE, NEW], False, NEW]),
-        (DISABLED_LINE_SCHEMA, [1, "abc"], [1, "abc", NEW]),
-        (OUTPUT_SCHEMA, [RUN, "root", True, "YWJj"], [[*RUN, NEW], "root", True, "YWJj", NEW]),
+        (HISTORY_SCHEMA, ["a", "b", [RUN], 1, 2, 3, 4], ["a", "b", [[*RUN, {}, NEW]], 1, 2, 3, 4, {}, NEW]),
+        (DISABLE_SCHEMA, DISABLE, [*DISABLE, {}, NEW]),
+        (DISABLE_ALL_SCHEMA, [DISABLE, False], [[*DISABLE, {}, NEW], False, NEW]),
+        (DISABLED_LINE_SCHEMA, [1, "abc", "def"], [1, "abc", "def", NEW]),
+        (OUTPUT_SCHEMA, [RUN, "root", True, "YWJj"], [[*RUN, {}, NEW], "root", True, "YWJj", NEW]),
         (OUTPUT_DELETION_SCHEMA, [1, ["id"]], [1, ["id"], NEW]),
         (RUN_DETAILS_SCHEMA, [DETAILS], [[*DETAILS, NEW]]),
         (TICKET_SCHEMA, [TICKET], [NEW | TICKET]),
@@ -51,7 +52,7 @@ def changed(row: list, index: int, value: object) -> list:
     ids=lambda value: getattr(value, "name", ""),
 )
 def test_further_items_and_names_are_ignored(schema, stored, newer) -> None:
-    """A reader would delete a record that it rejects. Written again, it has the format that 0.9 reads."""
+    """A reader would delete a record that it rejects."""
     assert json.dumps(schema.encode(schema.decode(newer))) == json.dumps(stored)
 
 
@@ -118,8 +119,8 @@ def test_control_characters_are_replaced_instead_of_losing_the_record() -> None:
 
 def test_trend_totals_ignore_further_items() -> None:
     """Otherwise a downgrade would lose a month of totals."""
-    text = json.dumps([[[9, 1, 2, 3, 4, 5, 6]], [[*RUN, NEW]], 7, 8, NEW])
-    assert decode_totals(text) == JobDailyTotals({9: DayTotals(1, 2, 3, 4, 5)}, (ENTRY,), 7, 8)
+    text = json.dumps([[[9, 1, 2, 3, 4, 5, 1, 6]], [[*RUN, {}, NEW]], 7, 8, NEW])
+    assert decode_totals(text) == JobDailyTotals({9: DayTotals(1, 2, 3, 4, 5, 1)}, (ENTRY,), 7, 8)
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[[],[],7]", "[[[9,-1]],[],7,8]", '[[],[["id"]],7,8]'])
@@ -131,3 +132,36 @@ def test_damaged_trend_totals_are_empty(text: str) -> None:
 def test_record_key_splits_into_job_and_election() -> None:
     """Neither name can contain a colon."""
     assert split_record_key("backup:default") == ("backup", "default")
+
+
+@pytest.mark.parametrize(
+    ("schema", "stored"),
+    [
+        (HISTORY_SCHEMA, ["a", "b", [[*RUN, NEW]], 1, 2, 3, 4, {"other": 7}]),
+        (DISABLE_SCHEMA, [*DISABLE, NEW]),
+        (DISABLE_ALL_SCHEMA, [[*DISABLE, NEW], False]),
+    ],
+    ids=lambda value: getattr(value, "name", ""),
+)
+def test_unknown_facts_survive_a_rewrite(schema, stored) -> None:
+    """A newer release has written them."""
+    assert json.dumps(schema.encode(schema.decode(stored))) == json.dumps(stored)
+
+
+@pytest.mark.parametrize("facts", [None, 7, ["a"], {"a": [1]}, {"a": None}, {"a": "x" * 999}])
+def test_invalid_facts_cost_no_record(facts) -> None:
+    """A reader would delete a record that it rejects."""
+    history = HISTORY_SCHEMA.decode(["a", "b", [[*RUN, facts]], 1, 2, 3, 4, facts])
+    assert history == HISTORY_SCHEMA.decode(["a", "b", [RUN], 1, 2, 3, 4])
+    assert DISABLE_SCHEMA.decode([*DISABLE, facts]) == DISABLE_SCHEMA.decode(DISABLE)
+
+
+def test_facts_of_two_histories_merge_by_name() -> None:
+    """The third copy was rewritten by 0.10, which drops them."""
+    copies = [
+        HISTORY_SCHEMA.decode(["a", "b", [[*RUN, facts]], 1, 2, 3, 4, facts])
+        for facts in ({"x": 1, "y": True}, {"x": 2, "z": "text"}, {})
+    ]
+    for first, second, third in permutations(copies):
+        merged = first.merge(second).merge(third)
+        assert merged.facts == merged.runs[0].facts == {"x": 2, "y": True, "z": "text"}

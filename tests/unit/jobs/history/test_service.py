@@ -39,9 +39,9 @@ def record(service: JobManagementService, state: str, minutes_ago: int) -> RunRe
     ("runs", "is_clearable"),
     [
         ({"failed": 90}, True),
-        ({"missed": 10, "done": 5}, True),
-        ({"interrupted": 10, "done": 5}, True),
-        ({"missed": 90, "done": 5}, False),
+        ({"missed": 9, "done": 5}, True),
+        ({"interrupted": 9, "done": 5}, True),
+        ({"missed": 11, "done": 5}, False),
         ({"failed": 10, "done": 5}, False),
         ({"running": 10}, False),
         ({"running": 25 * 60}, True),
@@ -50,7 +50,7 @@ def record(service: JobManagementService, state: str, minutes_ago: int) -> RunRe
 async def test_clear_changes_a_failure_or_a_warning_about_lost_runs_once(
     service: JobManagementService, runs: dict[str, int], *, is_clearable: bool
 ) -> None:
-    """The warning lasts for an hour, even if the job has succeeded since."""
+    """The warning lasts for ten minutes, even if the job has succeeded since."""
     for state, minutes_ago in runs.items():
         record(service, state, minutes_ago)
     assert service.is_clearable(*service.jobs_named(KEY[0])) == is_clearable

@@ -17,10 +17,10 @@ REQUEST = {"job": "a:b", "id": "id", "started_ms": 1, "attempt": 1, "position": 
 
 
 def test_row_may_have_further_items_but_none_may_be_missing() -> None:
-    """A newer release may add items and states."""
-    assert LoggedRun.decode([*ROW, {"new": 1}]) == LoggedRun.decode(list(ROW)) == ROW
+    """A newer release may add items and states. The rows of 0.10 lack the last one."""
+    assert LoggedRun.decode([*ROW, {"new": 1}]) == LoggedRun.decode(ROW[:-1]) == ROW
     with pytest.raises(ValueError, match="lacks fields"):
-        LoggedRun.decode(ROW[:-1])
+        LoggedRun.decode(ROW[:-2])
 
 
 @pytest.mark.parametrize("field", LoggedRun._fields)
