@@ -23,8 +23,8 @@ from tests.virtual.harness.mutants import matches_source, mutated
 
 pytestmark = pytest.mark.timeout(900)
 
-INAPPLICABLE = ("second_shell", "failing_alert_command")
-"""These need a `leader-once` line: to lose its guard, or to fail so that an alert is due."""
+INAPPLICABLE = ("second_shell",)
+"""It needs a `leader-once` line, which loses its guard."""
 ONLY_IN_CRON_D = (
     "crontab_typo",
     "crontab_mode",
@@ -33,6 +33,7 @@ ONLY_IN_CRON_D = (
     "stale_cron",
 )
 """The command `crontab` rejects a typo, and sets the name, mode and time of a personal crontab itself."""
+NEEDS_CANARY = "failing_alert_command"
 ALSO_ON_THE_LEADER = ("stopped_cron", "crontab_typo", "power_cut")
 QUICK_CASES = {("crashed_agent", "personal"), ("hung_cron", "root"), ("power_cut", "www-data")}
 
@@ -41,7 +42,7 @@ def cases():
     """Yield each accident. The stage `variants` has those with an unusual target or timing."""
     for name, accident in ACCIDENTS.items():
         for kind, workload in PLAIN_WORKLOADS.items():
-            if name in INAPPLICABLE or (workload.owner and name in ONLY_IN_CRON_D):
+            if name in INAPPLICABLE or (workload.owner and name in (*ONLY_IN_CRON_D, NEEDS_CANARY)):
                 continue
             for target in dict.fromkeys((accident.target, Target.LEADER, Target.FOLLOWER, Target.ALL)):
                 is_usual = target == accident.target or (
@@ -154,8 +155,15 @@ MUTANTS = [
         Rule.WRONG_RUN_LOG,
         "refused_configuration:leader:short:root",
         "leader/jobs/line_claims/run_watcher.py",
-        "            self._report_end(line_run)\n\n        if not watch_process",
-        "\n        if not watch_process",
+        "            self._report_end(line_run, code, ended_at)\n",
+        "",
+    ),
+    (
+        Rule.UNREPORTED,
+        "crashed_agent:follower:short:www-data",
+        "leader/jobs/line_claims/results.py",
+        "if code is None or rules is None:",
+        "if code != 0:",
     ),
 ]
 """A rule, an accident, and a bug that breaks the rule in that accident."""

@@ -46,18 +46,18 @@ RESTARTS = {
 
 @pytest.mark.parametrize("restart", RESTARTS)
 def test_run_is_shown_as_running_until_its_job_exits_also_across_an_agent_restart(cluster, restart):
-    """The job fails, which the agent cannot see."""
+    """The job fails."""
     cluster.job("invoices").exit_code = 3
     leader, follower = start_long_job(cluster)
     RESTARTS[restart](leader)
     cluster.wait_until("02:01:40")
     assert last_run(follower) == ("running", leader.name)
     cluster.wait_until("02:01:45")
-    assert last_run(follower) == ("ended", leader.name)
+    assert last_run(follower) == ("failed", leader.name)
     (run,) = job_status(follower, "invoices")["runs"]
-    assert (run["code"], round(run["duration_ms"] / 1000)) == (None, 100)
+    assert (run["code"], round(run["duration_ms"] / 1000)) == (3, 100)
     cluster.wait(minutes=3)
-    cluster.alerts.expect()
+    cluster.alerts.expect(f"invoices failed on {leader} with exit code 3")
 
 
 @pytest.mark.parametrize("end", ["power_off", "shut_down"])
@@ -146,7 +146,7 @@ def test_disabled_line_skips_its_runs_without_an_alert_until_it_is_enabled(clust
     follower.output_of(f"leader job enable {subject}")
     cluster.wait_until("02:00:30")
     assert cluster.job("invoices").minutes == ["01:58", "01:59", "02:00"]
-    assert recent(follower, "invoices")[:4] == ["ended", "ended", "ended", "disabled"]
+    assert recent(follower, "invoices")[:4] == ["done", "done", "done", "disabled"]
     cluster.alerts.expect()
 
 

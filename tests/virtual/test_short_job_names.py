@@ -3,6 +3,7 @@
 import json
 
 from leader.guards.line_name import job_name_for_line
+from leader.model.inventory import MARK_LENGTH
 
 SHELL = "SHELL=/usr/bin/leader-once\n"
 DUMP, SYNC, MAIL = (f"*/5 * * * * root {command}\n" for command in ("dump shop", "app sync", "app mail"))
@@ -14,9 +15,9 @@ def exact(command: str, user: str = "root") -> str:
     return job_name_for_line(user, "default", command.encode())
 
 
-def located(cluster, number: int) -> str:
-    """Return the short name of an `app` line."""
-    return f"app@{cluster.crontab_name}:{number}"
+def marked(command: str, user: str = "root") -> str:
+    """Return the short name of an `app` line that shares its task, and has no release directory."""
+    return exact(command, user)[: len("app-") + MARK_LENGTH]
 
 
 def test_all_nodes_have_the_same_short_names(cluster):
@@ -29,9 +30,9 @@ def test_all_nodes_have_the_same_short_names(cluster):
     )
     cluster.start(f"0 3 * * * root leader is-leader && app plain\n{chosen}{DUMP}{SYNC}")
     expected = {
-        exact("leader is-leader && app plain"): located(cluster, 1),
+        exact("leader is-leader && app plain"): marked("leader is-leader && app plain"),
         exact("dump shop"): "dump",
-        exact("app sync"): located(cluster, 8),
+        exact("app sync"): marked("app sync"),
     }
     for machine in cluster.machines:
         assert machine.get("/v1/annotations")["short_names"] == expected
@@ -58,17 +59,16 @@ def test_moved_line_gets_no_second_alarm_and_keeps_its_recovery(cluster):
     cluster.start(SHELL + SYNC + MAIL.replace("*/5 *", "0 9"))
     cluster.job("app").exit_code = 3
     cluster.wait_until("02:02")
-    (alarm,) = cluster.alerts.expect(f"{located(cluster, 2)} failed on")
+    (alarm,) = cluster.alerts.expect(f"{marked('app sync')} failed on")
     node, command = cluster.leader(), alarm.text.rpartition(": ")[2]
-    assert command == f"leader jobs {exact('app sync')}"
-    assert node.get("/v1/problems")["problems"][0]["command"] == f"leader jobs {located(cluster, 2)}"
+    assert command == f"leader jobs {marked('app sync')}"
     cluster.write_crontab(SHELL + MAIL.replace("*/5 *", "0 9") + SYNC)
     cluster.wait_until("02:04:30")
     cluster.alerts.expect()
     assert json.loads(node.output_of(f"{command} --json"))["job"] == exact("app sync")
     cluster.job("app").exit_code = 0
     cluster.wait_until("02:07")
-    cluster.alerts.expect(f"{located(cluster, 3)} has recovered")
+    cluster.alerts.expect(f"{marked('app sync')} has recovered")
 
 
 def test_end_of_an_edited_job_does_not_use_the_name_of_its_successor(cluster):
@@ -98,7 +98,7 @@ def test_each_command_accepts_and_confirms_the_short_name(cluster):
     cluster.start(SHELL + SYNC + MAIL, jobs=KEEP_OUTPUT)
     cluster.job("app").exit_code = 3
     cluster.wait_until("02:01")
-    node, short = cluster.leader(), located(cluster, 2)
+    node, short = cluster.leader(), marked("app sync")
     confirmations = {
         "job disable": f"{short} is disabled on all nodes until `leader job enable {short}`",
         "job enable": f"{short} is enabled",
@@ -119,7 +119,7 @@ def test_each_command_accepts_and_confirms_the_short_name(cluster):
     assert [run["job"] for run in runs] == [exact("app sync")] * 3
     on_terminal, piped = node.terminal_output("leader job runs"), node.output_of("leader job runs")
     assert (short in on_terminal, exact("app sync") in on_terminal) == (True, False)
-    assert (short in piped, exact("app sync") in piped) == (False, True)
+    assert (f"{short} " in piped, exact("app sync") in piped) == (False, True)
     assert node.request(f"/?job={short}")[0] == 200
     assert f"the output of {short} so far is deleted" in node.output_of(f"leader job logs --delete {short}")
 
@@ -127,33 +127,41 @@ def test_each_command_accepts_and_confirms_the_short_name(cluster):
 def test_ambiguous_name_is_refused_with_the_candidates(cluster):
     """No command changes or starts anything."""
     cluster.start(SHELL + SYNC + MAIL)
-    node = cluster.leader()
+    node, candidates = cluster.leader(), ", ".join(sorted(map(marked, ("app sync", "app mail"))))
     actions = ("runs", "logs", "logs --follow", "logs --delete", "run", "stop", "disable", "enable", "clear")
     for command in ("jobs", "jobs --json", "mute --for 1h", "mute --off", *(f"job {it}" for it in actions)):
         process = node.run(f"leader {command} app")
         assert process.result != 0, command
-        assert f"app is ambiguous: choose from {located(cluster, 2)}, {located(cluster, 3)}" in process.output
+        assert f"app is ambiguous: choose from {candidates}" in process.output
     assert not any(job["disabled"] for job in node.get("/v1/job-status")["jobs"])
     assert (node.get("/v1/annotations")["mutes"], cluster.job("app").starts) == ([], [])
 
 
-def test_name_with_a_directory_is_accepted(cluster):
-    """A system crontab has the name of a permitted user, so the short names need a slash."""
-    cluster.start(jobs='users = ["nobody"]')
+def test_name_with_a_line_number_is_refused_with_the_candidates(cluster):
+    """0.10 showed the first kind, and alerts have the second. Either may have moved to another job."""
+    cluster.start(SHELL + SYNC)
     for machine in cluster.machines:
-        machine.write_file("etc/cron.d/nobody", SHELL + SYNC)
-        machine.write_crontab(SHELL + "0 9 * * * app mail\n", "nobody")
+        machine.write_crontab("0 9 * * * LEADER_JOB=mine leader is-leader && mail\n", "nobody")
     cluster.wait_until("02:01")
     node = cluster.leader()
-    for command in ("job disable", "job runs", "mute --for 1h"):
-        node.output_of(f"leader {command} app@cron.d/nobody:2")
-    assert [mute["job"] for mute in node.get("/v1/annotations")["mutes"]] == [exact("app sync")]
+    for typed, candidate in (
+        ("app@jobs:2", "app"),
+        ("app@cron.d/jobs:2", "app"),
+        ("crontabs/nobody:1", "mine"),
+    ):
+        for command in ("job disable", "job run", "job runs", "jobs", "mute --for 1h"):
+            process = node.run(f"leader {command} {typed}")
+            assert (bool(process.result), f"by now: choose from {candidate}\n" in process.output) == (
+                True,
+                True,
+            )
+    assert not any(job["disabled"] for job in node.get("/v1/job-status")["jobs"])
 
 
 def test_permission_is_checked_for_the_resolved_job(cluster):
     """A user in `jobs.users` may change only the job of their own line."""
     cluster.start(SHELL + SYNC + MAIL.replace("root", "nobody"), jobs='users = ["nobody"]')
-    node, foreign, own = cluster.leader(), located(cluster, 2), located(cluster, 3)
+    node, foreign, own = cluster.leader(), marked("app sync"), marked("app mail", "nobody")
 
     def run_as_nobody(command):
         process = node.begin(command)

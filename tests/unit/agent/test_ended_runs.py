@@ -115,7 +115,7 @@ async def test_stop_is_refused_even_if_the_running_line_was_removed(agent):
 async def test_ended_run_follows_a_miss_in_the_problems_from_the_status(agent):
     """Those stand in while the alerts are down."""
     miss = JobHistoryEntry.from_record(line_run(RunState.MISSED, seconds_ago=60))
-    agent.job_service.history.update(JobHistory(KEY, (miss,)))
+    agent.job_service.history.update(agent.job_service.history.get(KEY).merge(JobHistory(KEY, (miss,))))
     jobs = run_at_once(agent.features.job_history.require().display.views())
     report = run_at_once(report_from_status_in_steps(agent.status.view(), jobs, (), wall_ms(), ()))
     assert [problem.kind for problem in report.problems if problem.job] == ["lost-runs"]

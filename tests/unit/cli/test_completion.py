@@ -31,7 +31,7 @@ DOCUMENT = {
 NAMES = {
     "ELECTION": ["default", "reports"],
     "NODE": ["web-1", "web-2"],
-    "JOB": ["nightly", DUMP, "pg_dump-nll2"],
+    "JOB": ["nightly", "pg_dump-nll2", DUMP],
 }
 
 

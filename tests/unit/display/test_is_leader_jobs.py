@@ -74,7 +74,11 @@ async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() ->
     verdict = Verdict(THREE, ProblemReport("a", WALL_MS, ()))
     details = render(*job_state_lines(jobs[0]), width=100)
     assert "succe" not in details
-    for text in (details, render(*terminal_status(verdict, jobs, None)), page(report=agent.job_report)):
+    for text in (
+        details,
+        render(*terminal_status(verdict, jobs, None), width=80),
+        page(report=agent.job_report),
+    ):
         assert text.count(ENDED_NOTE) == 1
     assert describe_run("dump", run).startswith("dump ended on web-1 after 900ms")
 

@@ -135,10 +135,10 @@ async def test_jobs_get_the_room_of_uneventful_panels_until_a_fault_brings_them_
     """The header stands in for the nodes and servers. The frame counts the jobs that are out of view."""
     agent = agent_with_jobs(THREE, 15)
     async with top(agent) as pilot:
-        await shows(pilot, "1 Election", "3 of 3", "task-0011", "15 jobs", "↓ 3 below")
+        await shows(pilot, "1 Election", "3 of 3", "task-0012", "15 jobs", "↓ 2 below")
         assert [title for title in PANEL_TITLES if title in screen(pilot)] == ["1 Election", "5 Jobs"]
         await pilot.press("end")
-        await shows(pilot, "task-0014", "↑ 3 above")
+        await shows(pilot, "task-0014", "↑ 2 above")
         agent.view = SERVER_DOWN
         await shows(pilot, "2 Nodes", "3 Redis servers", "silent for")
         await pilot.press("5")
@@ -149,14 +149,17 @@ async def test_jobs_get_the_room_of_uneventful_panels_until_a_fault_brings_them_
 async def test_columns_of_the_jobs_are_the_same_in_every_state(size) -> None:
     """People look for a value where they last saw it."""
     run = JobRunSummary("id", "done", "web-1", 1, WALL_MS - 52_000, 900, 0, manual=False)
-    done = replace(SCHEDULED, recent=("done",), last_result=run)
+    done = replace(SCHEDULED, recent=("done",), last_result=run, runs=(run,))
     failure = replace(run, state="failed", code=127, duration_ms=3_700_000)
+    active, lost = replace(run, state="running", node="web-3"), replace(run, state="interrupted")
     states = {
         "never run": SCHEDULED,
         "done": done,
-        "running": replace(done, running=(replace(run, state="running", node="web-3"),)),
-        "exit 127": replace(done, recent=("failed",) * 10, last_result=failure, failure=failure),
-        "interrupted": replace(done, last_result=replace(run, state="interrupted")),
+        "running": replace(done, running=(active,), runs=(active,)),
+        "exit 127": replace(
+            done, recent=("failed",) * 10, last_result=failure, failure=failure, runs=(failure,)
+        ),
+        "interrupted": replace(done, last_result=lost, failure=lost, runs=(lost,)),
         "disabled": replace(done, disabled=JobDisableRecord(WALL_MS, None, "", "root", "a")),
     }
     titles = set()

@@ -69,7 +69,10 @@ def test_healthy_status_fits_24_lines_on_any_terminal(size: tuple[int, int]) -> 
         lines = status_lines(AWS, jobs=count, size=size)
         listed = sum(line.startswith("job-") for line in lines)
         assert len(lines) <= LINES_ABOVE_PROMPT
-        assert (listed, f"{count} jobs ({count} done): leader jobs" in lines) in ((count, False), (0, True))
+        assert (listed, f"{count} jobs ({count} never run): leader jobs" in lines) in (
+            (count, False),
+            (0, True),
+        )
 
 
 def test_higher_terminal_lists_more_failing_jobs() -> None:
@@ -110,7 +113,7 @@ def test_status_of_many_jobs_fits_one_screen_with_the_failing_ones_first() -> No
         rows = [line.split()[0] for line in lines if line.startswith("job-")]
         assert rows[0] == f"job-{(200 - failing) % 200:03}"
         hidden, rest = failing - len(rows), 200 - len(rows)
-        others = f", {hidden} of them with a problem" if hidden else f" ({rest} done)"
+        others = f", {hidden} of them with a problem" if hidden else f" ({rest} never run)"
         assert f"and {rest} more{others}: leader jobs" in lines
 
 

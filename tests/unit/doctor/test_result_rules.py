@@ -43,7 +43,7 @@ def test_filter_or_condition_is_reported_if_it_decides_the_recorded_result(text:
     ("command", "corrected"),
     [
         ("LEADER_JOB=a job | grep -v done >>log", f"LEADER_JOB=a {PIPEFAIL}job | {FILTER} >>log"),
-        ("job | grep -v done | logger", f"{PIPEFAIL}job | {FILTER} | logger"),
+        ("job | grep -v done | logger && job", f"{PIPEFAIL}job | {FILTER} | logger && job"),
         ("job | grep -v done | grep -v done", f"{PIPEFAIL}job | {FILTER} | {FILTER}"),
         (f"{PIPEFAIL}job | grep -v done", f"{PIPEFAIL}job | {FILTER}"),
         ("date | grep -q Mon && job", "date | grep -q Mon || exit 0; job"),

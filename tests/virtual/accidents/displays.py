@@ -27,7 +27,9 @@ class DisplayChecker:
         for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
             verdict = machine.get("/v1/verdict")
             # The canary's failure is the test's own doing, and must not cover up anything else.
-            is_ok = not verdict["is_pending"] and all(p["job"] == CANARY for p in verdict["problems"])
+            is_ok = not verdict["is_pending"] and all(
+                with_program_names(p["job"]) == CANARY for p in verdict["problems"]
+            )
             if is_ok and set(stopped) - {CANARY}:
                 self._record(Rule.OK_WITHOUT_JOBS, machine.name)
             if is_ok and cluster.wall_ms() - self._had_spare_ms > NO_SPARE_DELAY_MS:

@@ -88,8 +88,15 @@ def _ended_in_gap(start, gaps: list[range]) -> bool:
     return any(gap.start <= start.process.ended_ms < gap.stop for gap in gaps)
 
 
+def _ended_without_agent(start) -> bool:
+    """Return whether no agent was there to learn the exit code of a plain line."""
+    line, processes = start.process.parent, start.process.loop.processes.values()
+    agents = (it for it in processes if it.machine is line.machine and it.argv[1:2] == ["agent"])
+    return not any(agent.started_ms <= line.ended_ms <= agent.ended_ms for agent in agents)
+
+
 def _result(job, start, calls: list[GuardCall]) -> tuple[str, int | None]:
-    if start in job.finished and is_from_plain_line(start):
+    if start in job.finished and is_from_plain_line(start) and _ended_without_agent(start):
         return "ended", None
     if start in job.finished:
         return "failed" if start.exit_code else "done", start.exit_code

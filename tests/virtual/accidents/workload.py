@@ -26,7 +26,12 @@ PERIOD_AND_OFFSET_MINUTES = {
 }
 """The same schedules, as the administrator means them."""
 JOBS = tuple(PERIOD_AND_OFFSET_MINUTES)
-PLAIN_SCHEDULES = {"sync": "* * * * *", "report": "0 * * * *", "invoices": "0 2 * * *"}
+PLAIN_SCHEDULES = {
+    "sync": "* * * * *",
+    "report": "0 * * * *",
+    "invoices": "0 2 * * *",
+    "canary": "1-59/5 * * * *",
+}
 """The jobs of a cluster that has only plain lines, in the order of the lines."""
 GENERATED_NAME = re.compile(rf"\b({'|'.join(JOBS)})-[a-z2-7]{{10}}\b")
 PERSONAL_LINE = re.compile(r"(?<!/)crontabs/\w+:(\d+)")
@@ -61,8 +66,9 @@ class Workload:
 
 def _plain_workload(*, user: str = "", owner: str = "") -> Workload:
     guard = f"{user} leader is-leader".lstrip()
-    lines = (f"{schedule} {guard} && {job}\n" for job, schedule in PLAIN_SCHEDULES.items())
-    return Workload("".join(lines), tuple(PLAIN_SCHEDULES), owner)
+    # The failure of a personal line raises no alert by design, so it could not be a canary.
+    jobs = tuple(job for job in PLAIN_SCHEDULES if not (owner and job == CANARY))
+    return Workload("".join(f"{PLAIN_SCHEDULES[job]} {guard} && {job}\n" for job in jobs), jobs, owner)
 
 
 MIXED_WORKLOAD = Workload(CRONTAB, JOBS)

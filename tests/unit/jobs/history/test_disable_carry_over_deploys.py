@@ -39,7 +39,7 @@ class Node(InMemoryRecords):
         self.lines = ReplicatedRecordTable(DISABLED_LINE_SCHEMA)
         self.crontabs = {}
         self.history = JobHistoryStore(self, no_crontabs())
-        cluster = SimpleNamespace(inventories=lambda: self.crontabs, alive=lambda: self.crontabs.keys())
+        cluster = SimpleNamespace(inventories=lambda: self.crontabs, alive=lambda: set(self.crontabs))
         self.carry_over = DisableCarryOver("a", self.history, self, cluster)
 
     def table(self, schema):
