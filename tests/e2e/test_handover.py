@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster, needs_cron_cluster
 from tests.support.job_api import problem_kinds, status_of
+from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.polling import until
 
 pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(300)]
@@ -38,7 +39,7 @@ def test_stop_waits_for_due_cron_line(cluster: CronCluster) -> None:
     successor = cluster.wait_for_leader(other_than=leader)
     cluster.sleep_until(minute, 20)
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
-    until(lambda: status_of(successor, "job")["recent"][0] == "ended", "the successor shows the run")
+    until(lambda: status_of(successor, "job")["recent"][0] == PLAIN_SUCCESS, "the successor shows the run")
     assert status_of(successor, "job")["last_result"]["node"] == leader.name
     assert "missed" not in problem_kinds(successor)
 
@@ -54,7 +55,10 @@ def test_run_lost_to_a_cron_restart_across_the_minute_is_reported(cluster: CronC
     until(lambda: "missed" in status_of(follower, "job")["recent"], "the run is shown as missed")
     assert "missed" in problem_kinds(follower)
     cluster.sleep_until(minute + 1, 10)
-    until(lambda: status_of(follower, "job")["recent"][:2] == ["ended", "missed"], "the next run has ended")
+    until(
+        lambda: status_of(follower, "job")["recent"][:2] == [PLAIN_SUCCESS, "missed"],
+        "the next run has ended",
+    )
     assert [run.minute for run in cluster.runs("job") if run.minute >= minute] == [minute + 1]
 
 
@@ -83,4 +87,4 @@ def test_drain_requested_by_a_line_through_timeout_waits_only_for_the_other_line
     (drained,) = until(lambda: cluster.runs("drained"), "the drain succeeds")
     assert drained.node == leader.name
     successor = cluster.wait_for_leader(other_than=leader)
-    until(lambda: status_of(successor, "patch")["recent"][0] == "ended", "the line's run has ended")
+    until(lambda: status_of(successor, "patch")["recent"][0] == PLAIN_SUCCESS, "the line's run has ended")

@@ -1,8 +1,10 @@
 """A rolling upgrade from the previous release, while real crons run `is-leader` lines every minute.
 
-It follows the changelog: one node at a time, the followers first and the leader last.
+It follows the changelog: one node at a time, the followers first and the leader last. A deploy comes
+in its middle, and renames each job whose line has the release directory.
 """
 
+import fcntl
 import json
 import sys
 from collections.abc import Callable, Iterator
@@ -12,22 +14,37 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
+from leader.guards.line_name import job_name_for_line
 from tests.e2e.installed import build_wheel, run
 from tests.e2e.released import PREVIOUS_VERSION, Release, install_release
 from tests.integration.long_leases import seed_released_lease
 from tests.support.cron_cluster import CronCluster, CronNode, cron_cluster, needs_cron_cluster
 from tests.support.job_api import problem_kinds, request
+from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), needs_cron_cluster, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("git", "flock"),
+    needs_cron_cluster,
+    pytest.mark.timeout(1200),
+]
 
 SYSTEM_CRONTAB = """\
 * * * * * root leader is-leader && record root
 * * * * * www-data leader is-leader && record system
 * * * * * root test -d /tmp && leader is-leader && record asks
+* * * * * root leader is-leader && record locked && flock -n {directory}/busy record never
+* * * * * root leader is-leader && record false && test -e /absent && record never
+* * * * * root leader is-leader && record pipe | cat
+* * * * * root leader is-leader && {directory}/releases/{release}/charge eu
+* * * * * root leader is-leader && {directory}/releases/{release}/charge us
+SHELL=/usr/bin/leader-once
+* * * * * root record observed && seq 100000 | head -1 >/dev/null && date | grep never | cat
 """
+RELEASES = "20270101", "20270202"
 PERSONAL_CRONTAB = "* * * * * leader is-leader && record personal\n"
-JOBS = ("root", "system", "asks", "personal")
+JOBS = ("root", "system", "asks", "personal", "locked", "false", "pipe", "us", "observed")
 AFTER_STARTS_S = 15
 """By this second of a minute, the jobs have started. Pip then has the rest of the minute."""
 QUIET_MINUTES = 5
@@ -47,6 +64,13 @@ class RollingUpgrade:
         """Replace a node's installation, which its crontab lines use at once."""
         pip = [sys.executable, "-m", "pip", "--python", self.installations[node.name].python, "install"]
         run([*pip, "--no-deps", "--no-index", str(self.wheel)])
+
+    def deploy(self, release: str) -> None:
+        """Write a release's program, and point the crontabs of all nodes to it."""
+        (program := self.cluster.directory / "releases" / release / "charge").parent.mkdir(parents=True)
+        program.symlink_to("/usr/bin/record")
+        for node in self.cluster.nodes.values():
+            node.write_crontab(SYSTEM_CRONTAB.format(directory=self.cluster.directory, release=release))
 
     def run_one_minute(self) -> int:
         """Wait until the next minute's jobs have started, check that no node has a problem, and return it."""
@@ -73,10 +97,20 @@ def upgrade(tmp_path: Path) -> Iterator[RollingUpgrade]:
             release = installations[name] = install_release(tmp_path / name)
             node = cluster.add(name, programs=release.programs)
             node.program = release.command
-            node.write_crontab(SYSTEM_CRONTAB)
             node.machine.add_for_user("daemon", PERSONAL_CRONTAB)
         seed_released_lease(cluster.quorum)
-        yield RollingUpgrade(cluster, installations, wheel, notifications)
+        upgrade = RollingUpgrade(cluster, installations, wheel, notifications)
+        upgrade.deploy(RELEASES[0])
+        with (cluster.directory / "busy").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield upgrade
+
+
+def run_ids(node: CronNode) -> set[tuple[str, str]]:
+    """Return the job and the ID of each run in the histories."""
+    names = (job["job"] for job in request(node, "/v1/job-status")[1]["jobs"])
+    jobs = (request(node, f"/v1/job-status/{name}")[1]["jobs"][0] for name in names)
+    return {(job["job"], run["id"]) for job in jobs for run in job["runs"] if run["state"] != "disabled"}
 
 
 def restart(node: CronNode) -> None:
@@ -89,12 +123,17 @@ def restart(node: CronNode) -> None:
 def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
     upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None]
 ) -> None:
-    """Each mix of versions runs the lines for a minute. Three of the four claim their runs."""
+    """Each mix of versions runs the lines for a minute. The job `charge eu` is disabled after its first run."""
     cluster = upgrade.cluster
     leader = cluster.start(minute_in_s=40)
     first_minute = upgrade.run_one_minute()
+    line = f"leader is-leader && {cluster.directory}/releases/{RELEASES[0]}/charge eu"
+    assert leader.run("job", "disable", job_name_for_line("root", "default", line.encode())).code == 0
+    earlier_runs = run_ids(leader)
     for node in (*cluster.others(leader), leader):
         assert leader.leads()
+        if node is cluster.others(leader)[-1]:
+            upgrade.deploy(RELEASES[1])
         assert node.status()["version"].startswith(PREVIOUS_VERSION)
         upgrade.install(node)
         load_new_code(node)
@@ -107,13 +146,25 @@ def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
         job: [start.minute for start in cluster.runs(job) if start.minute >= first_minute] for job in JOBS
     }
     assert minutes == {job: list(range(first_minute, last_minute + 1)) for job in JOBS}, cluster.logs()
+    assert (cluster.runs("eu")[-1].minute, cluster.runs("never")) == (first_minute, [])
     assert upgrade.notifications.read_text() == ""
     for node in cluster.nodes.values():
         health = node.query("health")
         assert health.code == 0, health
         assert node.machine.subjects() == [], node.machine.mail_file.read_text()
-        recent = sorted(job["recent"] for job in request(node, "/v1/job-status")[1]["jobs"])
-        assert recent == [[], *[["ended"] * len(cluster.runs("root"))] * 3]
+        assert earlier_runs <= run_ids(node)
+        jobs = [job for job in request(node, "/v1/job-status")[1]["jobs"] if job["recent"] and job["lines"]]
+        results = {
+            job["lines"][0]["number"]: job["recent"][0] for job in jobs if "cron.d" in job["lines"][0]["file"]
+        }
+        assert results == dict.fromkeys((1, 2, 8), PLAIN_SUCCESS) | {
+            4: "ended",
+            5: "ended",
+            6: "ended",
+            7: "disabled",
+            10: "done",
+        }
+        assert not any("failed" in job["recent"] for job in jobs)
 
     # An alert would have arrived.
     assert leader.run("config", "test-alert").code == 0

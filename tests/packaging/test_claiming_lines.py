@@ -22,6 +22,7 @@ from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_
 from tests.packaging.debian import debian_machines
 from tests.packaging.installed import wait_until_leader
 from tests.packaging.machine import SHARED, Machine
+from tests.support.kernel import HAS_EXIT_CODES
 from tests.support.polling import until
 
 pytestmark = [
@@ -39,7 +40,7 @@ echo "$1" >> {SHARED}/starts
 /usr/bin/flock --shared {SHARED}/gate /bin/true
 exit 3
 """
-"""It runs until the test unlocks the gate. The agent cannot learn its exit code."""
+"""It runs until the test unlocks the gate."""
 
 FORMS = {
     "and": "leader is-leader && {job}",
@@ -205,11 +206,12 @@ def assert_lines_claim_and_are_watched(nodes: Sequence[Machine], cron: Cron) -> 
             cluster.wait_until_running()
         released_ms = wall_ms()
 
-    cluster.wait_for_jobs(lambda job: job["recent"], ["ended"])
+    cluster.wait_for_jobs(lambda job: [state in ("failed", "ended") for state in job["recent"]], [True])
     due_ms = started_by_ms - started_by_ms % MINUTE_MS
     for line, job in cluster.jobs().items():
         result = job["last_result"]
-        assert (result["state"], result["node"], result["code"]) == ("ended", "web1", None), line
+        state, code = ("failed", 3) if HAS_EXIT_CODES and line.form != "pipe" else ("ended", None)
+        assert (result["state"], result["node"], result["code"]) == (state, "web1", code), line
         assert released_ms - started_by_ms <= result["duration_ms"] <= wall_ms() - due_ms, line
         assert (job["job"] == line.name) == (line.form == "named" and line.user != "deploy"), job["job"]
     assert (Counter(starts(leader)), starts(follower)) == (Counter(line.name for line in lines), [])
@@ -221,7 +223,7 @@ def assert_lines_claim_and_are_watched(nodes: Sequence[Machine], cron: Cron) -> 
         for line in lines:
             node.run(f"LEADER=leader /bin/sh -c {shlex.quote(line.command)}; true", user=line.user)
         assert starts(node) == [line.name for line in lines if node is current]
-    assert [job["recent"] for job in job_statuses(current)] == [["ended"]] * len(lines)
+    assert [len(job["recent"]) for job in job_statuses(current)] == [1] * len(lines)
 
 
 def test_lines_claim_and_are_watched_under_debians_cron_with_dash(deb: Path) -> None:

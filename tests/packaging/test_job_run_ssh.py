@@ -24,6 +24,7 @@ pytestmark = [
     pytest.mark.timeout(400),
 ]
 CRONTAB = """\
+@yearly www-data leader is-leader && id -un >&2 && hostname && exit 7
 SHELL=/usr/bin/leader-once
 @yearly app LEADER_JOB=report; echo "$(id -un) on $(hostname)"; echo warning >&2; exit 7
 @yearly app LEADER_JOB=-dash; echo dash ran
@@ -93,6 +94,13 @@ def test_job_runs_on_the_leader_with_sudo_only_for_another_user(follower: Machin
     assert result.code == 7, result
     assert {"app on web1", "warning"} <= set(result.output.splitlines())
     assert result.stderr.startswith(f"leader: connecting to {destination.format('web1')},")
+
+
+def test_plain_line_of_an_unpermitted_user_runs_on_the_leader(leader: Machine, follower: Machine) -> None:
+    """Its exit code is recorded on any kernel."""
+    result = follower.run("leader job run id --ssh deploy@{}")
+    assert (result.code, {"www-data", "web1"} <= set(result.output.splitlines())) == (7, True), result
+    assert last_state(leader, "id") == "failed"
 
 
 def test_sudo_asks_for_a_password_only_on_a_terminal(follower: Machine) -> None:

@@ -16,6 +16,7 @@ from tests.packaging.debian import debian_machines, debian_root
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_five_minutes import assert_is_leader_job_runs_once_a_minute, pasted, start_cron
 from tests.support.certificates import Authority
+from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.quick_start import GUARD_WITH_IS_LEADER, INSTALL_PACKAGE, JOIN, PRINT_TOKEN, SET_UP, TOP
 
 pytestmark = [
@@ -91,7 +92,7 @@ def test_quick_start_runs_its_line_once_a_minute_over_tls(version: int, deb: Pat
         node = nodes[-1]
         assert node.do("cat /etc/leader/leader.toml").count(f'"rediss://{ADDRESSES[0]}:7380') == 1
         assert_agent_uses_expected_openssl(node, version)
-        assert "ended" in node.do("leader job runs date")
+        assert PLAIN_SUCCESS in node.do("leader job runs date")
         findings = json.loads(node.run("leader doctor --json").output)["findings"]
         assert [each["code"] for each in findings if each["severity"] == "critical"] == []
         node.write("/root/typed", f"stty cols 100 rows 30; TERM=xterm {TOP}")

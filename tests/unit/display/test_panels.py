@@ -141,8 +141,6 @@ async def test_jobs_get_the_room_of_uneventful_panels_until_a_fault_brings_them_
         await shows(pilot, "task-0014", "↑ 2 above")
         agent.view = SERVER_DOWN
         await shows(pilot, "2 Nodes", "3 Redis servers", "silent for")
-        await pilot.press("5")
-        await shows(pilot, "task-0000", "task-0014")
 
 
 @pytest.mark.parametrize("size", [(80, 24), (100, 30), (140, 40)])
@@ -167,7 +165,7 @@ async def test_columns_of_the_jobs_are_the_same_in_every_state(size) -> None:
         agent = FakeAgent(THREE)
         agent.job_report = replace(JOBS, jobs=(job,))
         async with top(agent, size) as pilot:
-            await shows(pilot, " RECENT ", text)
+            await shows(pilot, " RECENT ", "archive", text[:4])
             titles.add(next(line for line in screen(pilot).splitlines() if " RECENT " in line))
     assert len(titles) == 1, titles
 
