@@ -42,6 +42,10 @@ SYSTEM_CRONTAB = """\
 SHELL=/usr/bin/leader-once
 * * * * * root record observed && seq 100000 | head -1 >/dev/null && date | grep never | cat
 """
+RESULTS = (
+    dict.fromkeys((1, 2, 8), PLAIN_SUCCESS) | dict.fromkeys((4, 5, 6), "ended") | {7: "disabled", 10: "done"}
+)
+"""The last result of each of those lines, by its number."""
 RELEASES = "20270101", "20270202"
 PERSONAL_CRONTAB = "* * * * * leader is-leader && record personal\n"
 JOBS = ("root", "system", "asks", "personal", "locked", "false", "pipe", "us", "observed")
@@ -154,16 +158,9 @@ def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
         assert node.machine.subjects() == [], node.machine.mail_file.read_text()
         assert earlier_runs <= run_ids(node)
         jobs = [job for job in request(node, "/v1/job-status")[1]["jobs"] if job["recent"] and job["lines"]]
-        results = {
-            job["lines"][0]["number"]: job["recent"][0] for job in jobs if "cron.d" in job["lines"][0]["file"]
-        }
-        assert results == dict.fromkeys((1, 2, 8), PLAIN_SUCCESS) | {
-            4: "ended",
-            5: "ended",
-            6: "ended",
-            7: "disabled",
-            10: "done",
-        }
+        lines = ((job["lines"][0], job["recent"][0]) for job in jobs)
+        results = {line["number"]: state for line, state in lines if line["user"] != "daemon"}
+        assert results == RESULTS
         assert not any("failed" in job["recent"] for job in jobs)
 
     # An alert would have arrived.
