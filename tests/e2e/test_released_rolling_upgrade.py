@@ -127,7 +127,7 @@ def restart(node: CronNode) -> None:
 def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
     upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None]
 ) -> None:
-    """Each mix of versions runs the lines for a minute. The job `charge eu` is disabled after its first run."""
+    """Each mix of versions runs the lines for a minute. `charge eu` is disabled after its first run."""
     cluster = upgrade.cluster
     leader = cluster.start(minute_in_s=40)
     first_minute = upgrade.run_one_minute()

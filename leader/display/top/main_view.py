@@ -117,11 +117,9 @@ class MainView(Vertical):
         other_rows = len(header) + -(-len(status_line) // layout.width)
         rows = PanelRows()
         if has_panels:
-            events, lines = (
-                state.events.cluster_events(view, state.names),
-                layout.job_count or len(view.elections),
-            )
-            rows = layout.overview_rows(other_rows, lines, wall_ms - events[0].at_ms if events else wall_ms)
+            newest_ms = next((event.at_ms for event in state.events.cluster_events(view, state.names)), 0)
+            lines = layout.job_count or len(view.elections)
+            rows = layout.overview_rows(other_rows, lines, wall_ms - newest_ms)
         elif self.pane == JOBS:
             rows = layout.enlarged_jobs_rows(other_rows)
         self._header.show(header, dimmed=dimmed)

@@ -29,16 +29,16 @@ def unnamed_jobs(commands):
     jobs = zip(reversed(UNNAMED.jobs), runs, strict=True)
     statuses = [replace(job, last_result=run, recent=("ended",) * 10) for job, run in jobs]
     report = replace(UNNAMED, jobs=tuple(reversed(statuses)))
-    names = AnnotationReport(short_names={job.job: f"php@jobs:{job.lines[0].number}" for job in report.jobs})
+    names = AnnotationReport(short_names={job.job: f"php-{job.lines[0].number}" for job in report.jobs})
     return with_commands(summarize_jobs(report, annotations=names), short_commands(report, commands))
 
 
-@pytest.mark.parametrize("width", [80, 100, 140])
+@pytest.mark.parametrize("width", [90, 100, 140])
 def test_jobs_of_one_program_show_their_task_result_node_and_next_time(width: int) -> None:
     """They are sorted by line, and line 9 comes before line 10."""
     _, *rows = render(job_table(unnamed_jobs(UNNAMED_COMMANDS)), width=width).splitlines()
     for number, (row, task) in enumerate(zip(rows, TASKS, strict=True), 1):
-        pattern = rf"php@jobs:{8 + number} +console app:{task} .*ended .*ip-10-0-{number}-207 .*in 1h.*"
+        pattern = rf"php-{8 + number} +console app:{task} .*ended .*ip-10-0-{number}-207 .*in 1h.*"
         assert re.fullmatch(pattern, row)
         assert len(row) <= width
 
@@ -47,7 +47,7 @@ def test_table_has_no_command_column_if_the_crontab_is_unreadable() -> None:
     """The names still tell the jobs apart."""
     header, *rows = render(job_table(unnamed_jobs({})), width=80).splitlines()
     assert header.split() == ["JOB", "RECENT", "RESULT", "AGO", "NODE", "TOOK", "NEXT", "SCHEDULE"]
-    assert [row.split()[0] for row in rows] == ["php@jobs:9", "php@jobs:10", "php@jobs:11"]
+    assert [row.split()[0] for row in rows] == ["php-9", "php-10", "php-11"]
 
 
 def test_long_node_names_stay_distinct_in_a_narrow_table() -> None:

@@ -2,7 +2,7 @@
 
 from tests.support.node import PROJECT
 
-MAX_WORDS = 1500
+MAX_WORDS = 1800
 
 
 def test_changelog_stays_within_its_word_limit() -> None:

@@ -62,7 +62,7 @@ def test_new_setting_reaches_the_ticket_and_the_help(tmp_path: Path) -> None:
     assert "--team" in subprocess.check_output(command, cwd=tmp_path, text=True)
 
 
-def test_new_field_reaches_its_table_with_the_run_id(tmp_path: Path) -> None:
+def test_new_field_reaches_the_facts_of_its_run(tmp_path: Path) -> None:
     """The guard sees a load of 1.5."""
-    query = "dict([control.loads['report:default']])[run.nonce]"
+    query = "control._history.get(('report', 'default')).find(run.nonce).facts['load']"
     assert run_with_recipe(tmp_path, "A new field of a run", query) == "150"

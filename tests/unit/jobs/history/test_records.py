@@ -20,6 +20,7 @@ from leader.jobs.history.records import (
 from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
 from leader.jobs.history.tickets import TICKET_SCHEMA
 from leader.jobs.history.trend_file import decode_totals
+from leader.model.facts import MAX_FACTS_CHARS
 from leader.model.gap import MAX_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import RunState
@@ -165,3 +166,17 @@ def test_facts_of_two_histories_merge_by_name() -> None:
     for first, second, third in permutations(copies):
         merged = first.merge(second).merge(third)
         assert merged.facts == merged.runs[0].facts == {"x": 2, "y": True, "z": "text"}
+
+
+def test_fullest_history_fits_its_record_with_all_facts() -> None:
+    """A longer record would not be written."""
+    facts = frozendict(a="x" * (MAX_FACTS_CHARS - len('{"a": ""}')))
+    states = (RunState.DONE, RunState.FAILED, RunState.RUNNING, "skipped") * 40
+    runs = (
+        JobHistoryEntry(f"{n:064}", state, "n" * 64, 2**52, *[2 * 10**12 + n] * 3, 255, 10**9, facts=facts)
+        for n, state in enumerate(states)
+    )
+    key = "j" * 64, "e" * 64
+    history = JobHistory(key).merge(JobHistory(key, tuple(runs)[::-1], facts=facts))
+    assert len(history.runs) >= 30
+    assert len(json.dumps(HISTORY_SCHEMA.encode(history))) < HISTORY_SCHEMA.max_chars
