@@ -76,7 +76,7 @@ def test_failing_lines_show_their_exit_codes_alert_once_and_recover(deb: Path) -
         )
         for job, code in CODES.items():
             assert re.search(rf"(?m)^{job} .*✘ +exit {code} ", on_terminal(node, "leader jobs"))
-            assert f"{job} failed on web1 with exit code {code} " in node.run("leader health").output
+            assert f"{job} failed on web1 with exit code {code}," in node.run("leader health").output
         node.do("touch /etc/repaired")
         until(lambda: alerts(node).count("has recovered") == 2, "both recover", TIMEOUT_S, poll_s=POLL_S)
         for job in CODES:
@@ -101,5 +101,5 @@ def test_lines_have_only_ended_if_the_kernel_refuses_to_tell_exit_codes(deb: Pat
         until(lambda: results() == [("ended", None)] * 2, "both runs end", TIMEOUT_S, poll_s=POLL_S)
         for command in ("status", "jobs", "jobs send-mail", "job runs", "top </dev/tty & sleep 9; kill $!"):
             assert ENDED_NOTE in on_terminal(node, f"leader {command}"), command
-        assert "may have failed too" in node.run("leader job runs --failed").output
+        assert "may have failed too" in node.run("leader job runs --failed").stderr
         assert (node.succeeds("leader health"), alerts(node)) == (True, "")
