@@ -25,6 +25,7 @@ class Fault(Enum):
     NAMESAKE = "another machine has the same name"
     ALERT_COMMAND = "the alert command fails"
     SERVER = "a Redis server is out of reach, or has just lost its data"
+    NO_SLOTS = "no Redis server accepts another connection"
     NO_MAJORITY = "most Redis servers are out of reach, or have just lost their data"
     INELIGIBLE = "the node is paused, unhealthy or moved, or its agent does not respond"
     NO_CANDIDATE = "no node can lead"
@@ -88,6 +89,7 @@ def _find_faults(machine) -> list[Fault]:
         Fault.NAMESAKE: machine.namesake is not None,
         Fault.ALERT_COMMAND: cluster.alerts.refuses(machine),
         Fault.SERVER: len(usable) < len(cluster.servers),
+        Fault.NO_SLOTS: not any(it.accepts_clients for it in cluster.servers),
         Fault.NO_MAJORITY: 2 * len(usable) <= len(cluster.servers),
         Fault.INELIGIBLE: machine not in able,
         Fault.NO_CANDIDATE: not able,

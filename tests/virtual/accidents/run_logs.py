@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from leader.base.clock import utc_iso
 from leader.base.durations import MINUTE_MS, SECOND_MS
+from leader.model.runs import MAX_STORED_RUNS
 from tests.virtual.accidents.calls import GuardCall, claimed_tick_ms, guard_calls, is_from_plain_line
 from tests.virtual.accidents.faults import Fault, FaultLog
 from tests.virtual.accidents.workload import JOBS, with_program_names
@@ -27,7 +28,7 @@ def run_log_faults(cluster, faults: FaultLog | None = None, jobs=JOBS) -> Iterat
     settled_ms, complete_logs = cluster.wall_ms() - SETTLED_AGE_MS, []
     for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
         listing = json.loads(machine.output_of("leader job runs --json --limit 0"))
-        rows = listing["runs"]
+        rows = [_with_lost_success(row, machine, faults) for row in listing["runs"]]
         gaps = [range(gap["since_ms"], gap["until_ms"]) for gap in listing["gaps"] if gap["since_ms"]]
         if not gaps:
             complete_logs.append([row for row in rows if row["started_ms"] < settled_ms])
@@ -40,6 +41,18 @@ def run_log_faults(cluster, faults: FaultLog | None = None, jobs=JOBS) -> Iterat
             job_rows = [row for row in rows if with_program_names(row["job"]) == name]
             differences = _compare(cluster, faults, name, job_rows, allowed_gaps)
             yield from (f"the log of {machine}: {name} {difference}" for difference in differences)
+
+
+def _with_lost_success(row: dict, machine, faults: FaultLog) -> dict:
+    """Return a row as it would be with the fact that its job has succeeded, if that could not reach the node.
+
+    DESIGN.md has this case: the servers have no connection left for the histories, until ten later runs have
+    pushed the run out. A failure needs no history, so the comparison still finds one that is shown as ended.
+    """
+    period = row["started_ms"] + MINUTE_MS, row["started_ms"] + MAX_STORED_RUNS * MINUTE_MS
+    is_foreign = row["state"] == "ended" and row["node"] != machine.name
+    is_lost = is_foreign and faults.affects_all_throughout(Fault.NO_SLOTS, *period)
+    return row | {"state": "done", "code": 0} if is_lost else row
 
 
 def _were_all_disks_full(faults: FaultLog, gap: range) -> bool:
