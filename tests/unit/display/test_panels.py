@@ -157,7 +157,7 @@ async def test_columns_of_the_jobs_are_the_same_in_every_state(size) -> None:
         "exit 127": replace(
             done, recent=("failed",) * 10, last_result=failure, failure=failure, runs=(failure,)
         ),
-        "interrupted": replace(done, last_result=lost, failure=lost, runs=(lost,)),
+        "interrupted": replace(done, recent=("interrupted",), last_result=lost, failure=lost, runs=(lost,)),
         "disabled": replace(done, disabled=JobDisableRecord(WALL_MS, None, "", "root", "a")),
     }
     titles = set()
@@ -165,7 +165,7 @@ async def test_columns_of_the_jobs_are_the_same_in_every_state(size) -> None:
         agent = FakeAgent(THREE)
         agent.job_report = replace(JOBS, jobs=(job,))
         async with top(agent, size) as pilot:
-            await shows(pilot, " RECENT ", "archive", text[:4])
+            await shows(pilot, " RECENT ", "archive", text)
             titles.add(next(line for line in screen(pilot).splitlines() if " RECENT " in line))
     assert len(titles) == 1, titles
 

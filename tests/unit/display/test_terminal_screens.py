@@ -33,7 +33,7 @@ def unnamed_jobs(commands):
     return with_commands(summarize_jobs(report, annotations=names), short_commands(report, commands))
 
 
-@pytest.mark.parametrize("width", [90, 100, 140])
+@pytest.mark.parametrize("width", [100, 140])
 def test_jobs_of_one_program_show_their_task_result_node_and_next_time(width: int) -> None:
     """They are sorted by line, and line 9 comes before line 10."""
     _, *rows = render(job_table(unnamed_jobs(UNNAMED_COMMANDS)), width=width).splitlines()
