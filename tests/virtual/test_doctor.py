@@ -100,7 +100,7 @@ def test_parent_with_the_listed_name_of_an_is_leader_line_gets_a_warning(cluster
     node = cluster.leader()
     (name,) = (job["job"] for job in node.get("/v1/job-status")["jobs"])
     node.write_crontab(f"{parent}0 4 * * * root leader once upload --needs {name} -- upload\n")
-    assert f"needs {name}, whose guard is-leader records no exit code" in node.run("leader doctor").output
+    assert f"needs {name}, whose guard is-leader releases no other job" in node.run("leader doctor").output
 
 
 def test_time_zone_difference_is_reported_once_before_it_becomes_a_problem(cluster):

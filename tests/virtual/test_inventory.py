@@ -53,13 +53,15 @@ def test_command_that_differs_between_nodes_is_shown_but_is_no_problem(cluster):
     cluster.wait_for(lambda: not a.get("/v1/annotations")["command_differences"])
 
 
-def test_removed_job_is_listed_until_it_is_cleared(cluster):
+def test_removed_job_is_listed_only_in_a_pipe_until_it_is_cleared(cluster):
     """Its history stays available."""
     (a,) = start_ranked(cluster, {"a": "@daily root leader once old -- false\n"})
     assert a.run("leader once old -- false").result == 1
     a.remove_crontab()
     cluster.wait_for(lambda: a.get("/v1/job-status/old")["jobs"][0]["removed"])
-    assert "removed" in a.terminal_output("leader jobs")
+    assert "removed" in a.output_of("leader jobs")
+    assert not any("old" in a.terminal_output(f"leader {it}").split() for it in ("jobs", "status"))
+    assert "removed" in a.terminal_output("leader jobs old")
     assert "no longer listed" in a.output_of("leader job clear old")
     assert "old" not in a.output_of("leader jobs").split()
     assert "failed" in a.run("leader jobs old").output

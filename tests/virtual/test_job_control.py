@@ -1,12 +1,10 @@
 """An operator runs, stops, disables, enables and clears jobs, and reads their output."""
 
 import json
-import shlex
 
 import pytest
 
 from leader.cli import scan
-from leader.guards.line_name import job_name_for_line
 from tests.support.schemas import check
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.harness.process import sleep
@@ -171,8 +169,8 @@ AWKWARD_LINES = """\
 @yearly root leader once percent -- date +%F
 @yearly root leader is-leader && plain
 @yearly root leader once python3-5ge4jrtqge -- python3
+@yearly root leader is-leader --verbose && asks
 """
-PLAIN = job_name_for_line("root", "default", b"leader is-leader && plain")
 COMMAND_ERRORS = [
     ("disable 'tw ice'", 2, "did you mean twice"),
     ("logs Python", 2, "did you mean python3-5ge4jrtqge"),
@@ -184,7 +182,8 @@ COMMAND_ERRORS = [
     ("run right", 2, "also runs left"),
     ("run percent", 1, "leader doctor"),
     ("run never", UNDECIDED, "without starting never"),
-    *((f"{action} {shlex.quote(PLAIN)}", 1, "is-leader") for action in ("run", "logs")),
+    ("logs plain", 1, "is-leader"),
+    ("run asks", 1, "only asks who leads"),
 ]
 REQUEST_ERRORS = [
     ("disable", {"for_ms": 0}, 400),

@@ -49,7 +49,7 @@ def test_lists_keep_results_and_next_times_without_a_majority(cluster):
     assert "not due yet" in row_of(follower, "during")
     stop_majority(cluster)
     cluster.wait_until("02:00:30")
-    assert re.search(f" ended 3m.* {leader.name} .* in 23h56m ", row_of(follower, "early"))
+    assert re.search(f" done 3m.* {leader.name} .* in 23h56m ", row_of(follower, "early"))
     assert re.search(" never run .* in 23h59m ", row_of(follower, "during"))
     assert re.search(" not due yet .* in 6h59m ", row_of(follower, "later"))
     for text in follower.terminal_output("leader jobs"), follower.request("/")[1]:
