@@ -5,6 +5,7 @@ import pytest
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST
 from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
+from tests.unit.jobs.crontab.test_task_names import scanned
 
 
 @pytest.mark.parametrize(
@@ -58,3 +59,40 @@ def test_remedy_puts_the_settings_first_and_without_spaces(command: str, correct
     """The corrected command has no findings."""
     assert check_text("stdin", f"{GUARDED}{command}\n", (), HOST)[0].remedy.endswith(f" {corrected}")
     assert diagnose(GUARDED + corrected) == ""
+
+
+@pytest.mark.parametrize(
+    ("setting", "severity", "impact"),
+    [
+        ("LEADER_JOB=a", "info", "each edit starts a new history"),
+        ("LEADER_ALERT_AFTER=3", "warning", "is-leader reads only"),
+    ],
+)
+def test_late_setting_of_a_plain_line_is_moved_to_where_it_works(setting, severity, impact) -> None:
+    """The corrected line still claims its runs."""
+    findings = check_text("stdin", f"{EVERY}cd /srv && {setting} leader is-leader && job\n", (), HOST)
+    (finding,) = (it for it in findings if it.code == "crontab-setting-ignored")
+    assert (finding.severity, finding.why.startswith(impact)) == (severity, True)
+    corrected = finding.remedy.partition(EVERY)[2]
+    line = scanned(corrected)
+    assert (diagnose(EVERY + corrected), line.is_claiming) == ("", True)
+    assert setting in (
+        f"LEADER_JOB={line.requested_name}",
+        f"LEADER_ALERT_AFTER={line.result_rules.alert_after}",
+    )
+
+
+def test_late_setting_under_leader_once_names_that_guard() -> None:
+    """A late name has no effect at all there."""
+    findings = check_text("stdin", f"{GUARDED}cd /srv && LEADER_JOB=a job\n", (), HOST)
+    assert (findings[0].severity, findings[0].why.split()[0]) == ("warning", "leader-once")
+
+
+@pytest.mark.parametrize("value", ["x", "0", "11"])
+def test_invalid_threshold_of_a_plain_line_is_reported_and_hides_no_failure(value: str) -> None:
+    """The line still runs."""
+    command = f"LEADER_ALERT_AFTER={value} leader is-leader && job"
+    assert (diagnose(EVERY + command), scanned(command).result_rules.alert_after) == (
+        "warning setting-ignored",
+        1,
+    )

@@ -93,6 +93,12 @@ def test_equal_short_commands_begin_with_a_word_that_was_left_out() -> None:
     ]
 
 
+def test_words_of_the_guard_never_tell_two_commands_apart() -> None:
+    """These are the two lines of the README's quick start."""
+    commands = {"date-aaaaaaaaaa": "leader is-leader && date", "report": "LEADER_JOB=report date"}
+    assert shorten_all(commands) == ["date", "date"]
+
+
 def test_deeply_nested_line_does_not_exhaust_the_stack() -> None:
     """Its innermost commands are left out."""
     assert shorten_command("a; " + "(" * 5000 + "b") == "a"
