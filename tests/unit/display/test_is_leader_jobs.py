@@ -64,7 +64,7 @@ async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() ->
     lines = tuple(replace(line, is_claiming=True) for line in PLAIN_JOB.lines)
     job = replace(PLAIN_JOB, lines=lines, recent=("ended",), last_result=run, runs=(run,))
     agent = FakeAgent(LEADING)
-    agent.job_report = replace(JOBS, jobs=(job,))
+    agent.job_report = replace(JOBS, jobs=(job, JOBS.jobs[0]))
     jobs = summarize_jobs(agent.job_report)
     async with top(agent, (100, 24)) as pilot:
         await shows(pilot, "python3", "q quit  enter open  R run  x disable", ENDED_NOTE)

@@ -10,9 +10,10 @@ from leader.display.job_list import summarize_jobs
 from leader.display.status_screen import terminal_status
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
-from tests.unit.display.examples import AWS, detailed, instance, large, three_machines
+from tests.unit.display.examples import AWS, NO_MAJORITY, detailed, instance, large, three_machines
 from tests.unit.display.job_examples import JOBS, WALL_MS
 from tests.unit.display.rendering import render
+from tests.unit.display.test_health import verdict_of
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node
 
 STATE = healthy_state("abc")
@@ -143,3 +144,11 @@ def test_status_does_not_list_a_build_of_its_own_release_as_another_version() ->
     """This node was installed from a source without a commit time."""
     state = with_node(STATE, "b", version=f"{STATE.view.version}.post20300131235959")
     assert not [line for line in status_lines(state.view) if "other versions" in line]
+
+
+def test_status_counts_no_results_during_an_outage() -> None:
+    """They would suggest that the jobs still run."""
+    statuses = tuple(replace(JOBS.jobs[0], job=f"job-{number}") for number in range(30))
+    verdict = verdict_of(NO_MAJORITY)
+    jobs = summarize_jobs(replace(JOBS, jobs=statuses), verdict.problems)
+    assert "30 jobs: leader jobs" in render(*terminal_status(verdict, jobs, None), width=80).splitlines()
