@@ -36,7 +36,10 @@ class ChainReportChecker:
         now_ms = self._cluster.wall_ms()
         if job in self._workload.times and self._has_succeeded(job):
             return False
-        if active := [call for call in guard_calls(self._cluster, job) if call.guard.is_running]:
+        calls = guard_calls(self._cluster, job)
+        # A call on a node that is cut off keeps waiting, even after a later one has succeeded on another.
+        served_ms = max((call.guard.started_ms for call in calls if call.succeeded_ms <= now_ms), default=0)
+        if active := [call for call in calls if call.guard.is_running and call.guard.started_ms > served_ms]:
             return all(not it.start and now_ms - it.guard.started_ms > MAX_UNLISTED_WAIT_MS for it in active)
         time = self._workload.times.get(job)
         return bool(time) and now_ms - self._cluster.wall_ns_at(time) // MILLISECOND_NS > MISSED_DELAY_MS
