@@ -224,7 +224,7 @@ def test_job_runs_on_a_leader_of_the_previous_release(
     install(leader, released_package(deb, tmp_path_factory))
     try:
         wait_for_leader(leader, PREVIOUS_VERSION)
-        options = "--election default --line /etc/cron.d/jobs:3 --ssh deploy@{}"
+        options = "--election default --line /etc/cron.d/jobs:4 --ssh deploy@{}"
         assert "dash ran" in follower.do(f"leader job run {options} -- -dash")
     finally:
         install(leader, deb)
