@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from tests.e2e.installed import build_once
 from tests.packaging.built import download_locked_wheels, package_to_test
 from tests.packaging.debian import debian_root
-from tests.packaging.installed import installed
+from tests.packaging.installed import BYTECODE, installed, save_bytecode
 from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
 from tests.support.requirements import skip_for
@@ -19,6 +20,12 @@ from tests.support.requirements import skip_for
 def deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the Debian package."""
     return package_to_test("deb", tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def bytecode(deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return an archive of the bytecode that installing the Debian package compiles."""
+    return build_once(tmp_path_factory, "bytecode", partial(save_bytecode, deb)) / BYTECODE
 
 
 @pytest.fixture(scope="session")
@@ -49,7 +56,7 @@ def podman_root() -> Path:
 
 
 @pytest.fixture(scope="module")
-def node(deb: Path) -> Iterator[Machine]:
+def node(deb: Path, bytecode: Path) -> Iterator[Machine]:
     """Boot a machine with the package installed, shared by the module's tests."""
-    with installed(deb) as booted:
+    with installed(deb, bytecode) as booted:
         yield booted

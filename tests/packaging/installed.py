@@ -15,6 +15,11 @@ PORTS = (7001, 7002, 7003)
 INSTALLER = {".deb": "dpkg --install", ".rpm": "rpm --install --nodeps"}
 """RPM dependencies are not checked, because this distribution names them differently."""
 
+COMPILE_TIMEOUT_S = 180
+"""For an installation that compiles the bytecode, which needs about 10 s of a CPU that other tests share."""
+
+BYTECODE = "bytecode.tar"
+
 SERVER = """\
 [Service]
 ExecStart=/usr/bin/redis-server --port %i --bind 127.0.0.1 --save "" --dir /tmp
@@ -31,13 +36,35 @@ FILE = "/etc/leader/leader.toml"
 
 
 @contextmanager
-def installed(package: Path) -> Iterator[Machine]:
-    """Boot a machine and install the package. The agent is unconfigured and does not run yet."""
+def installed(package: Path, bytecode: Path | None = None) -> Iterator[Machine]:
+    """Boot a machine and install the package. The agent is unconfigured and does not run yet.
+
+    With the archive from `save_bytecode`, the Debian package's script finds its bytecode up to date.
+    """
     with machine() as booted:
         shutil.copy(package, booted.shared / f"leader{package.suffix}")
-        booted.do(f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}")
+        if bytecode is None:
+            booted.do(
+                f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}", within_s=COMPILE_TIMEOUT_S
+            )
+        else:
+            shutil.copy(bytecode, booted.shared / BYTECODE)
+            booted.do(f"dpkg --unpack {SHARED}/leader.deb && tar -xPf {SHARED}/{BYTECODE}")
+            booted.do("dpkg --configure leader")
         start_servers(booted)
         yield booted
+
+
+def save_bytecode(deb: Path, directory: Path) -> None:
+    """Install the package, and save the bytecode that it compiles as `BYTECODE` in that directory.
+
+    Compiling takes nine tenths of an installation's CPU time. When eight workers each boot a machine on two
+    cores, they would all do that work at once, and starve each other.
+    """
+    with installed(deb) as booted:
+        booted.do(f"find /usr/lib/leader -name __pycache__ | tar -cPf {SHARED}/{BYTECODE} --files-from -")
+        directory.mkdir()
+        shutil.copy(booted.shared / BYTECODE, directory)
 
 
 def start_servers(booted: Machine) -> None:

@@ -71,9 +71,9 @@ def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> Non
     until(lambda: inventory(node).get("complete"), "the inventory is complete again", 60)
 
 
-def test_scanner_survives_many_restarts_and_its_failure_is_a_problem(deb) -> None:
+def test_scanner_survives_many_restarts_and_its_failure_is_a_problem(deb, bytecode) -> None:
     """The socket restarts with the agent. The scanner then fails before the node's first complete scan."""
-    with installed(deb) as node:
+    with installed(deb, bytecode) as node:
         configure(node)
         node.write(f"{UNITS}/leader-scan.socket.d/limit.conf", "[Unit]\nStartLimitBurst=2\n")
         node.write(f"{UNITS}/leader-scan@.service.d/fail.conf", "[Service]\nExecStartPre=/bin/false\n")
