@@ -96,7 +96,7 @@ def test_quick_start_runs_its_line_once_a_minute_over_tls(version: int, deb: Pat
         findings = json.loads(node.run("leader doctor --json").output)["findings"]
         assert [each["code"] for each in findings if each["severity"] == "critical"] == []
         node.write("/root/typed", f"stty cols 100 rows 30; TERM=xterm {TOP}")
-        quit_when_shown = "until grep -qs 'date.*ended' /root/top; do sleep 0.5; done; printf q"
+        quit_when_shown = f"until grep -qs 'date.*{PLAIN_SUCCESS}' /root/top; do sleep 0.5; done; printf q"
         node.do(f"({quit_when_shown}) | script -qefc 'sh /root/typed' /root/top")
 
 
