@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.examples.street import connected
+from tests.packaging.installed import restore_bytecode
 from tests.packaging.machine import HOST_ROOT, SHARED, Machine, machine
 
 ADDRESSES = ("10.0.0.11", "10.0.1.11", "10.0.2.11", "10.0.3.11", "10.0.4.11")
@@ -22,9 +23,12 @@ rm -f /usr/bin/redis-server /usr/bin/redis-cli /etc/cron.d/*
 
 @contextmanager
 def bare_machines(
-    package: Path, addresses: Sequence[str] = ADDRESSES[:3], root: Path = HOST_ROOT
+    package: Path,
+    addresses: Sequence[str] = ADDRESSES[:3],
+    root: Path = HOST_ROOT,
+    bytecode: Path | None = None,
 ) -> Iterator[list[Machine]]:
-    """Boot one machine per address, named web1, web2 and so on."""
+    """Boot one machine per address, named web1, web2 and so on. See `installed` for `bytecode`."""
     with ExitStack() as stack:
         machines = [stack.enter_context(machine(root)) for _ in addresses]
         places = [f"{address}/16" for address in addresses]
@@ -32,6 +36,8 @@ def bare_machines(
         for number, booted in enumerate(machines, start=1):
             shutil.copy(package, booted.shared / PACKAGE)
             booted.do(BARE.format(name=f"web{number}"))
+            if bytecode:
+                restore_bytecode(booted, bytecode)
         yield machines
 
 

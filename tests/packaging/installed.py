@@ -39,18 +39,13 @@ FILE = "/etc/leader/leader.toml"
 def installed(package: Path, bytecode: Path | None = None) -> Iterator[Machine]:
     """Boot a machine and install the package. The agent is unconfigured and does not run yet.
 
-    With the archive from `save_bytecode`, the Debian package's script finds its bytecode up to date.
+    `bytecode` is the archive from `save_bytecode`, which saves the time for compiling.
     """
     with machine() as booted:
         shutil.copy(package, booted.shared / f"leader{package.suffix}")
-        if bytecode is None:
-            booted.do(
-                f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}", within_s=COMPILE_TIMEOUT_S
-            )
-        else:
-            shutil.copy(bytecode, booted.shared / BYTECODE)
-            booted.do(f"dpkg --unpack {SHARED}/leader.deb && tar -xPf {SHARED}/{BYTECODE}")
-            booted.do("dpkg --configure leader")
+        if bytecode:
+            restore_bytecode(booted, bytecode)
+        booted.do(f"{INSTALLER[package.suffix]} {SHARED}/leader{package.suffix}", within_s=COMPILE_TIMEOUT_S)
         start_servers(booted)
         yield booted
 
@@ -65,6 +60,12 @@ def save_bytecode(deb: Path, directory: Path) -> None:
         booted.do(f"find /usr/lib/leader -name __pycache__ | tar -cPf {SHARED}/{BYTECODE} --files-from -")
         directory.mkdir()
         shutil.copy(booted.shared / BYTECODE, directory)
+
+
+def restore_bytecode(booted: Machine, archive: Path) -> None:
+    """Unpack the saved bytecode before an installation, which then finds each file up to date."""
+    shutil.copy(archive, booted.shared / BYTECODE)
+    booted.do(f"umask 022; tar -xPf {SHARED}/{BYTECODE} && rm {SHARED}/{BYTECODE}")
 
 
 def start_servers(booted: Machine) -> None:

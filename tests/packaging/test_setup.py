@@ -8,6 +8,7 @@ import pytest
 
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
+from tests.packaging.installed import COMPILE_TIMEOUT_S
 from tests.packaging.machine import SHARED, Machine
 from tests.support.pages import blocks
 from tests.support.polling import until
@@ -48,12 +49,12 @@ def set_up(nodes: list[Machine], servers: int) -> str:
 
 def reinstall(node: Machine) -> None:
     """Leave the cluster by purging and reinstalling the package, as the error messages advise."""
-    node.do(f"apt-get purge -q -y leader; {INSTALL}")
+    node.do(f"apt-get purge -q -y leader; {INSTALL}", within_s=COMPILE_TIMEOUT_S)
 
 
-def test_five_server_cluster_accepts_late_and_replacement_machines(deb: Path) -> None:
+def test_five_server_cluster_accepts_late_and_replacement_machines(deb: Path, bytecode: Path) -> None:
     """Four of five servers elect a leader. A replacement at a dead machine's address joins normally."""
-    with bare_machines(deb, ADDRESSES) as nodes:
+    with bare_machines(deb, ADDRESSES, bytecode=bytecode) as nodes:
         token = set_up(nodes[:4], servers=5)
         until(lambda: leader_of(nodes[:4]), "a node leads")
         last = nodes[4]
@@ -64,9 +65,9 @@ def test_five_server_cluster_accepts_late_and_replacement_machines(deb: Path) ->
         assert "5 of 5 Redis servers answer." in join(last, token)
 
 
-def test_fourth_machine_runs_only_an_agent_and_secrets_stay_private(deb: Path) -> None:
+def test_fourth_machine_runs_only_an_agent_and_secrets_stay_private(deb: Path, bytecode: Path) -> None:
     """Other users cannot read the files, and no command line or log contains the password or token."""
-    with bare_machines(deb, ADDRESSES[:4]) as nodes:
+    with bare_machines(deb, ADDRESSES[:4], bytecode=bytecode) as nodes:
         token = set_up(nodes, servers=3)
         until(lambda: leader_of(nodes), "a node leads")
         assert nodes[3].run("systemctl is-active leader leader-redis").output.split() == [
@@ -83,9 +84,9 @@ def test_fourth_machine_runs_only_an_agent_and_secrets_stay_private(deb: Path) -
             assert token not in seen
 
 
-def test_shutdown_hands_over_leadership_before_local_redis_stops(deb: Path) -> None:
+def test_shutdown_hands_over_leadership_before_local_redis_stops(deb: Path, bytecode: Path) -> None:
     """The other nodes need not wait for the lease to expire."""
-    with bare_machines(deb) as nodes:
+    with bare_machines(deb, bytecode=bytecode) as nodes:
         set_up(nodes, servers=3)
         first = until(lambda: leader_of(nodes), "a node leads")
         others = [node for node in nodes if node is not first]
@@ -96,9 +97,9 @@ def test_shutdown_hands_over_leadership_before_local_redis_stops(deb: Path) -> N
         until(lambda: "it was released" in successor.run("leader history").output, "the release is recorded")
 
 
-def test_setup_uses_existing_redis_servers(deb: Path) -> None:
+def test_setup_uses_existing_redis_servers(deb: Path, bytecode: Path) -> None:
     """Setup checks the servers before it writes any file, and reads the password from standard input."""
-    with bare_machines(deb) as nodes:
+    with bare_machines(deb, bytecode=bytecode) as nodes:
         urls = " ".join(f"redis://{address}" for address in ADDRESSES[:3])
         for node, address in zip(nodes, ADDRESSES, strict=False):
             node.do(INSTALL)
@@ -114,9 +115,9 @@ def test_setup_uses_existing_redis_servers(deb: Path) -> None:
 
 
 @pytest.fixture(scope="module")
-def pair(deb: Path) -> Iterator[list[Machine]]:
+def pair(deb: Path, bytecode: Path) -> Iterator[list[Machine]]:
     """Two machines with the package."""
-    with bare_machines(deb, ADDRESSES[:2]) as nodes:
+    with bare_machines(deb, ADDRESSES[:2], bytecode=bytecode) as nodes:
         for node in nodes:
             node.do(INSTALL)
         yield nodes
@@ -221,7 +222,7 @@ def test_purge_after_setup_leaves_nothing(pair: list[Machine]) -> None:
     listing = f"find {places} -name '*.wants' -o -print | sort"
     node.do("apt-get purge -q -y leader")
     before = node.run(listing).output
-    node.do(f"{INSTALL}; leader setup {ADDRESSES[0]}; apt-get purge -q -y leader")
+    node.do(f"{INSTALL}; leader setup {ADDRESSES[0]}; apt-get purge -q -y leader", within_s=COMPILE_TIMEOUT_S)
     assert node.run(listing).output == before
     assert not node.succeeds("getent passwd leader || getent group leader || pgrep redis")
-    node.do(INSTALL)
+    node.do(INSTALL, within_s=COMPILE_TIMEOUT_S)

@@ -42,9 +42,9 @@ def edit_step(node: Machine, **changes: object) -> str:
     return token_of(node)
 
 
-def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path) -> None:
+def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path, bytecode: Path) -> None:
     """The machines use names, and map their own to 127.0.1.1 as Debian does."""
-    with bare_machines(deb) as nodes:
+    with bare_machines(deb, bytecode=bytecode) as nodes:
         first, second, third = nodes
         for own, node in enumerate(nodes):
             hosts = (f"{'127.0.1.1' if n == own else ADDRESSES[n]} web{n + 1}\n" for n in range(3))
@@ -91,9 +91,9 @@ def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path)
         assert_refused(third, "leader setup web3", "have elected a leader")
 
 
-def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path) -> None:
+def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path, bytecode: Path) -> None:
     """Older tokens change nothing, the last step waits for live nodes, and a stopped node catches up."""
-    with bare_machines(deb) as nodes:
+    with bare_machines(deb, bytecode=bytecode) as nodes:
         first, second, third = nodes
         for node in nodes:
             node.do(INSTALL)
@@ -133,9 +133,9 @@ def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path) -> None:
         assert_refused(third, join_command(original), "is outdated")
 
 
-def test_setup_fails_with_journal_excerpt_when_redis_service_fails(deb: Path) -> None:
+def test_setup_fails_with_journal_excerpt_when_redis_service_fails(deb: Path, bytecode: Path) -> None:
     """The server fails only under systemd, because an override forbids all sockets."""
-    with bare_machines(deb, ADDRESSES[:1]) as (node,):
+    with bare_machines(deb, ADDRESSES[:1], bytecode=bytecode) as (node,):
         node.write(
             "/etc/systemd/system/leader-redis.service.d/override.conf",
             "[Service]\nStandardOutput=journal\nRestrictAddressFamilies=none\n",
