@@ -51,10 +51,14 @@ def build_wheel(directory: Path, project: Path = PROJECT) -> Path:
     return wheel
 
 
-def run(command: list[str], project: Path = PROJECT) -> None:
-    """Run a build step in the project directory, and show its output if it fails.
+def run(command: list[str], project: Path = PROJECT) -> str:
+    """Run a build step in the project directory, and return its output.
 
     Only the test's timeout applies: a build is CPU-bound, so its duration depends on the other workers.
+    It gets its own session, since Linux divides the CPU among sessions, and all workers are in pytest's.
     """
-    done = subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        command, cwd=project, capture_output=True, text=True, check=False, start_new_session=True
+    )
     assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
+    return done.stdout

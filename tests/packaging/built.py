@@ -1,7 +1,6 @@
 """Builds packages from the working tree, or finds prebuilt ones."""
 
 import os
-import subprocess
 import sys
 from functools import partial
 from pathlib import Path
@@ -24,10 +23,10 @@ def package_to_test(kind: str, factory: pytest.TempPathFactory) -> Path:
 
 def build(kind: str, directory: Path, *options: str) -> Path:
     """Build a package in that directory. It is uncompressed, which saves CPU time."""
-    command = [sys.executable, "packaging/build.py", kind, "--to", directory, "--compression=none", *options]
-    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return Path(done.stdout.strip().splitlines()[-1])
+    output = run(
+        [sys.executable, "packaging/build.py", kind, f"--to={directory}", "--compression=none", *options]
+    )
+    return Path(output.strip().splitlines()[-1])
 
 
 def download_locked_wheels(directory: Path, python: str = sys.executable, source: Path = PROJECT) -> None:
