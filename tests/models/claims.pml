@@ -9,9 +9,10 @@
  *    call may start the run again, but no start ever follows a late one.
  *
  * Time has two phases. During the wait of the scheduled calls, any node may claim at any server, which
- * covers all elections and delays. After it, the leader may make late calls, and at most one node leads
- * (lease.pml). A lost or delayed message is a step that is not taken, or is taken later. The steps are at
- * the end of this file. Names in backticks refer to the code.
+ * covers all elections and delays, and a former leader that finishes its claim without the lease. After the
+ * wait, the leader may make late calls, and at most one node leads (lease.pml). A lost or delayed message
+ * is a step that is not taken, or is taken later. The steps are at the end of this file. Names in backticks
+ * refer to the code.
  */
 
 #include "common.pml"
@@ -185,8 +186,8 @@ inline confirm(n, s) {
   IF(COUNT(confirmed_to, n) >= (RULE(confirm_needs_majority) -> QUORUM : 1), discard_votes(n); stage[n] = CLAIMING)
 }
 
-/* Only the leader claims: `ScheduledRunClaimer._build_request`. But one server may still name a former
- * leader, and complete that leader's majority: `is_holder`. */
+/* After the wait, only the leader claims: `ScheduledRunClaimer._may_begin_claim`. But one server may
+ * still name a former leader, and complete that leader's majority: `is_holder`. */
 #define MAY_CLAIM(n) \
   (stage[n] == CLAIMING && \
    (!is_wait_over || leader == n || (!RULE(late_win_needs_leadership) && COUNT(granted_to, n) > 0)))

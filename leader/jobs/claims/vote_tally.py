@@ -69,8 +69,9 @@ class JobClaimVoteTally:
     def is_won(self, *, leads: bool) -> bool:
         """Return whether a majority of Redis servers has granted this claim.
 
-        This node must also still be the leader (`leads`), unless a majority already had the claim.
-        In that case an earlier attempt succeeded, and only its response was lost.
+        Without the lease (`leads`), a grant counts only once a later reply shows the claim as stored. An
+        agent that wakes up finds the grants from before its freeze, but another node may have repeated the
+        run since, after a loss of data.
         """
         stored = self._already_stored
         return self.quorum.has_majority(stored | self._granted) and (
