@@ -26,7 +26,7 @@ ADVICE: dict[str, AskAdvice] = {
     ),
     AskReason.OPTIONS: AskAdvice("its call has an option", f"leave out the options: {PLAIN_LINE}"),
     AskReason.NOT_FIRST: AskAdvice(
-        "a command or test comes before its call", "put the guard first: leader is-leader && { A; JOB; }"
+        "a command comes before its call", "put the guard first: leader is-leader && { A; JOB; }"
     ),
     AskReason.BACKGROUND: AskAdvice("it runs in the background", f"leave out the &: {PLAIN_LINE}"),
     AskReason.SCHEDULE: AskAdvice(
@@ -40,7 +40,8 @@ ADVICE: dict[str, AskAdvice] = {
         f"call the agent's own command, or a link to it: /PATH/{PLAIN_LINE}",
     ),
     AskReason.SAME_TEXT: AskAdvice(
-        "another line has the same command", f"give each a name of its own: LEADER_JOB=NAME {PLAIN_LINE}"
+        "another line has the same command",
+        f"delete the copy, or give each a name of its own: LEADER_JOB=NAME {PLAIN_LINE}",
     ),
     AskReason.MALFORMED_SETTING: AskAdvice("a setting above it is malformed", "correct it: leader doctor"),
 }

@@ -45,7 +45,7 @@ METHODS = {
     "job-cost": StepMethod("10 s", "9 rounds of 20"),
     "once": StepMethod("10 s", "100"),
     "package": StepMethod("10 s", "15 rounds of 7"),
-    "ticks": StepMethod("10 s", "15 or 30 for each fault"),
+    "ticks": StepMethod("5 s", "15 to 45 for each fault"),
     "container-cron": StepMethod("10 s", "2 bursts"),
     "container-log": StepMethod("10 s", "7"),
     "deadline": StepMethod("2 s", "50"),

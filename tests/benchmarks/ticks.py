@@ -2,8 +2,8 @@
 
     python -m tests.benchmarks.ticks [--clusters 15] [--fault WORDS]
 
-Three nodes run real cron daemons at the default lease, with clocks up to 2 s apart. Each cluster gives every
-fault one run, or two if it is aimed at a claim. Needs root.
+Three nodes run real cron daemons at the lease that `leader setup` writes, with clocks up to 2 s apart. Each
+cluster gives every fault one run, or one for each guard at whose claim it is aimed. Needs root.
 
 Goals: neither `leader-once` nor `is-leader &&` starts a run twice, or misses one that it could start. Every
 miss is reported. Where both are due, `is-leader &&` misses no more than `leader-once`, beyond chance.

@@ -1,6 +1,7 @@
 """The faults of `ticks.py`. Each strikes around the start of a minute, and repairs itself."""
 
 import os
+import re
 import select
 import signal
 import socket
@@ -101,44 +102,65 @@ def freeze_agent(target: FaultTarget, *, for_s: float) -> None:
 
 def kill_agent_in_claim(target: FaultTarget, *, guard: str, for_s: float) -> bool:
     """Kill the leader's agent in the middle of a guard's claim, and start it again later."""
-    is_hit = _signal_in_claim(target, guard, signal.SIGKILL)
+    pid = target.leader.pid
+    is_hit = _strike_in_claim(target, guard, lambda _: os.kill(pid, signal.SIGKILL))
     kill_agent(target, for_s=for_s - START_WAIT_S)
     return is_hit
 
 
 def freeze_agent_in_claim(target: FaultTarget, *, guard: str, for_s: float) -> bool:
     """Suspend the leader's agent in the middle of a guard's claim."""
-    is_hit = _signal_in_claim(target, guard, signal.SIGSTOP)
+    pid = target.leader.pid
+    is_hit = _strike_in_claim(target, guard, lambda _: os.kill(pid, signal.SIGSTOP))
     freeze_agent(target, for_s=for_s - START_WAIT_S)
     return is_hit
 
 
-def _signal_in_claim(target: FaultTarget, guard: str, number: signal.Signals) -> bool:
-    """Send a signal to the leader's agent as soon as the first server has stored a guard's claim.
+def kill_machine_in_claim(target: FaultTarget, *, guard: str, for_s: float) -> bool:
+    """Cut the power of the machine that is claiming a guard's run, and boot it again later."""
+    victims: list[CronNode] = []
+
+    def cut_power(node: CronNode) -> None:
+        node.cut_power()
+        victims.append(node)
+
+    is_hit = _strike_in_claim(target, guard, cut_power)
+    time.sleep(for_s - START_WAIT_S)
+    victims[0].reboot()
+    return is_hit
+
+
+def _strike_in_claim(target: FaultTarget, guard: str, strike: Callable[[CronNode], None]) -> bool:
+    """Strike the node that claims a guard's run, as soon as the first server has stored that claim.
 
     From then until the caller has its answer, the other nodes count the run as taken, although it has not
     started. That lasts only milliseconds, so a fault at a fixed time would hardly ever hit it. Instead this
-    waits for the notice that a server publishes with the claim, at real-time priority.
+    waits, at real-time priority, for the notice that a server publishes with the claim. The lock's claim is
+    the first `SET`, which `MONITOR` shows with the name of its node.
 
-    Return after `START_WAIT_S`, and say whether the signal came in time: the job has then not started.
+    Return after `START_WAIT_S`, and say whether the fault came in time: the job has then not started.
     """
-    pid, job = target.leader.pid, f'"{target.jobs[guard]}"'.encode()
-    deadline = target.minute * MINUTE_S + CLAIM_TIMEOUT_AT_S
+    at = time.localtime(target.minute * MINUTE_S).tm_min
+    if guard == LOCK:
+        urls, command = [target.servers.urls[LOCK_SERVER]], b"MONITOR"
+        claim = re.compile(rf'"SET" "cron:{at}" "(\w+)"')
+    else:
+        urls, command = target.servers.urls, b"PSUBSCRIBE leader:*:jobs"
+        claim = re.compile(f'"{target.jobs[guard]}"')
+    deadline, found = target.minute * MINUTE_S + CLAIM_TIMEOUT_AT_S, None
     with ExitStack() as stack:
-        subscribers = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in target.servers.urls]
-        for subscriber, url in zip(subscribers, target.servers.urls, strict=True):
+        subscribers = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in urls]
+        for subscriber, url in zip(subscribers, urls, strict=True):
             subscriber.connect(url.removeprefix("unix://"))
-            subscriber.sendall(b"PSUBSCRIBE leader:*:jobs\r\n")
+            subscriber.sendall(command + b"\r\n")
         os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))  # only this thread
         stack.callback(os.sched_setscheduler, 0, os.SCHED_OTHER, os.sched_param(0))
-        while (timeout_s := deadline - target.cluster.time()) > 0:
+        while not found and (timeout_s := deadline - target.cluster.time()) > 0:
             readable, _, _ = select.select(subscribers, [], [], timeout_s)
-            if any(job in subscriber.recv(65536) for subscriber in readable):
-                break
-        os.kill(pid, number)
+            found = claim.search("".join(each.recv(65536).decode(errors="replace") for each in readable))
+        strike(target.cluster.nodes[found[1]] if found and guard == LOCK else target.leader)
     time.sleep(START_WAIT_S)
-    starts = target.cluster.runs(f"{guard}-{time.localtime(target.minute * MINUTE_S).tm_min}")
-    return timeout_s > 0 and not starts
+    return bool(found) and not target.cluster.runs(f"{guard}-{at}")
 
 
 def hang_cron(target: FaultTarget) -> None:
@@ -199,9 +221,7 @@ def _kill_servers(servers: RedisServers, indexes: list[int], for_s: float, *, ke
 NO_FAULT = CronFault("none", lambda _: None)
 """Stands for every minute between and after the faults."""
 CLAIM_FAULTS = tuple(
-    CronFault(
-        name, partial(apply, guard=guard, for_s=for_s), (-3, -3), allows_every_run=False, aimed_at=guard
-    )
+    CronFault(name, partial(apply, guard=guard, for_s=for_s), (-3, -3), aimed_at=guard)
     for name, apply, for_s in (
         ("leader's agent killed in mid-claim for 1 s", kill_agent_in_claim, 1),
         ("leader's agent killed in mid-claim for 20 s", kill_agent_in_claim, 20),
@@ -210,14 +230,24 @@ CLAIM_FAULTS = tuple(
     for guard in (ONCE, IS_LEADER)
 )
 """Each is aimed once at either guard. Both minutes count for both, under the same name."""
+MACHINE_FAULTS = tuple(
+    CronFault(
+        "whole machine killed in mid-claim for 20 s",
+        partial(kill_machine_in_claim, guard=guard, for_s=20),
+        (-3, -3),
+        allows_every_run=False,
+        aimed_at=guard,
+    )
+    for guard in GUARDS
+)
+"""The caller dies too, so nobody can finish the claim. This is also aimed at the lock, which has no agent."""
 FIRST_FAULT = CronFault(
     "leader's cron hung, no `leader-once` line due",
     hang_cron,
     (-5, -2),
-    allows_every_run=False,
     guards=(IS_LEADER, LOCK),
 )
-"""A waiting call of `leader-once` exposes a hung cron sooner, and so saves the run of `is-leader` too.
+"""A waiting call of `leader-once` exposes a hung cron sooner than one of `is-leader` does.
 
 This fault comes first, because the crontab must lack that line from the start. The other hung cron comes
 late, because there is at most one hand-over for a hung cron in ten minutes.
@@ -231,6 +261,7 @@ REORDERED_FAULTS = (
     CronFault("leader's agent frozen for 5 s", partial(freeze_agent, for_s=5)),
     CronFault("leader's agent frozen for 20 s", partial(freeze_agent, for_s=20)),
     *CLAIM_FAULTS,
+    *MACHINE_FAULTS,
     CronFault("one server killed for 4 s, data kept", partial(kill_server, for_s=4, keep_data=True)),
     CronFault("one server killed for 1 s, data lost", partial(kill_server, for_s=1, keep_data=False)),
     CronFault("one server frozen for 4 s", freeze_server),

@@ -134,8 +134,8 @@ MUTANTS = [
         Rule.NOT_STARTED,
         "crashed_agent:leader:short:www-data",
         "leader/guards/line_claim.py",
-        "if job := _find_job(",
-        "if job := '' and _find_job(",
+        "    if job:",
+        "    if False:",
     ),
     (
         Rule.NOT_STARTED,

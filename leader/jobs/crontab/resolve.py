@@ -14,6 +14,7 @@ from leader.guards.line_name import is_once_call
 from leader.guards.options import ParsedArguments, parse_job_arguments
 from leader.guards.start import check_line, describe_exec_error, requires_shell, shell_required_message
 from leader.jobs.crontab.guarded_lines import LeaderCommandArguments
+from leader.jobs.crontab.user_lookup import first_name
 
 
 def resolve_call(
@@ -53,7 +54,7 @@ def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> Lead
     if is_once_call(encoded):
         return None
     try:
-        args = args_for_line(encoded, dict(settings), user)
+        args = args_for_line(encoded, dict(settings), first_name(user))
         validate_name(args.positionals[0], "job")
         validate_name(args.values["--election"], "election")
     except LeaderError as why:

@@ -130,9 +130,9 @@ def test_claiming_line_imports_nothing_after_waiting_for_the_first_scan(guard):
     """It then derives the job's name from its shell's line."""
     rows = f"dump default {pwd.getpwuid(os.getuid()).pw_name}\n".encode()
     program = f"""
-from leader.guards import line_claim
-contents = [b"*", {rows}, b"sh\\0-c\\0LEADER_JOB=dump leader is-leader && dump\\0"]
-line_claim.read_file = lambda _path: contents.pop(0)
+from leader.guards import cron_caller
+contents = [b"sh\\0-c\\0LEADER_JOB=dump leader is-leader && dump\\0", b"*", {rows}]
+cron_caller.read_file = lambda _path: contents.pop(0)
 main()"""
     guard.agent.respond("line", response(claim="yours"))
     assert guard.run(program, "is-leader", LEADER_CRON_CALL="0") == 0
