@@ -17,9 +17,6 @@ INCIDENT_REMEDY = (
     "a clock change; `leader history` lists all incidents"
 )
 JOB_LIMIT_REMEDY = "combine some jobs, or give them a cluster of their own"
-PERSONAL_CRONTAB_REMEDY = (
-    "install the same crontab on every node; a leader without it hands over only for users in jobs.users"
-)
 TIME_ZONE_REMEDY = "set the same zone on every node (timedatectl set-timezone ZONE), and restart cron"
 CRON_REMEDIES = {
     CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",

@@ -1,6 +1,6 @@
 """A rolling upgrade from the previous release, while real crons run `is-leader` lines every minute.
 
-It follows the changelog: one node at a time, the followers first and the leader last. A deploy comes
+It takes one node at a time, with the leader last or first. A deploy comes
 in its middle, and renames each job whose line has the release directory.
 """
 
@@ -33,22 +33,25 @@ pytestmark = [
 SYSTEM_CRONTAB = """\
 * * * * * root leader is-leader && record root
 * * * * * www-data leader is-leader && record system
-* * * * * root test -d /tmp && leader is-leader && record asks
+* * * * * root test -d /tmp && leader is-leader && record tested
 * * * * * root leader is-leader && record locked && flock -n {directory}/busy record never
 * * * * * root leader is-leader && record false && test -e /absent && record never
 * * * * * root leader is-leader && record pipe | cat
 * * * * * root leader is-leader && {directory}/releases/{release}/charge eu
 * * * * * root leader is-leader && {directory}/releases/{release}/charge us
+* * * * * root true && leader is-leader && record asks
 SHELL=/usr/bin/leader-once
 * * * * * root record observed && seq 100000 | head -1 >/dev/null && date | grep never | cat
 """
 RESULTS = (
-    dict.fromkeys((1, 2, 8), PLAIN_SUCCESS) | dict.fromkeys((4, 5, 6), "ended") | {7: "disabled", 10: "done"}
+    dict.fromkeys((1, 2, 3, 8), PLAIN_SUCCESS)
+    | dict.fromkeys((4, 5, 6), "ended")
+    | {7: "disabled", 11: "done"}
 )
 """The last result of each of those lines, by its number."""
 RELEASES = "20270101", "20270202"
 PERSONAL_CRONTAB = "* * * * * leader is-leader && record personal\n"
-JOBS = ("root", "system", "asks", "personal", "locked", "false", "pipe", "us", "observed")
+JOBS = ("root", "system", "tested", "asks", "personal", "locked", "false", "pipe", "us", "observed")
 AFTER_STARTS_S = 15
 """By this second of a minute, the jobs have started. Pip then has the rest of the minute."""
 QUIET_MINUTES = 5
@@ -123,9 +126,10 @@ def restart(node: CronNode) -> None:
     node.start()
 
 
+@pytest.mark.parametrize("leader_position", [2, 0], ids=["leader last", "leader first"])
 @pytest.mark.parametrize("load_new_code", [CronNode.reload, restart])
 def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
-    upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None]
+    upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None], leader_position: int
 ) -> None:
     """Each mix of versions runs the lines for a minute. `charge eu` is disabled after its first run."""
     cluster = upgrade.cluster
@@ -134,9 +138,11 @@ def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
     line = f"leader is-leader && {cluster.directory}/releases/{RELEASES[0]}/charge eu"
     assert leader.run("job", "disable", job_name_for_line("root", "default", line.encode())).code == 0
     earlier_runs = run_ids(leader)
-    for node in (*cluster.others(leader), leader):
-        assert leader.leads()
-        if node is cluster.others(leader)[-1]:
+    order = cluster.others(leader)
+    order.insert(leader_position, leader)
+    for node in order:
+        assert node is not leader or leader.leads()
+        if node is order[1]:
             upgrade.deploy(RELEASES[1])
         assert node.status()["version"].startswith(PREVIOUS_VERSION)
         upgrade.install(node)

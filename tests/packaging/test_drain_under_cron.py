@@ -41,7 +41,7 @@ AWAITED = re.compile(r"this node is draining, and waits for (.*) to end")
 NAMED_PROCESS = re.compile(r"cron job (\S+) \(user (\S+), pid \d+\)")
 NAMED_RUN = re.compile(r"(?<!cron )\bjob ([a-z]+-claims)\b")
 """A claimed run is named by its job's short name."""
-CLAIMS, ASKS, UNGUARDED = "leader is-leader && ", "test -d / && leader is-leader && ", ""
+CLAIMS, ASKS, UNGUARDED = "leader is-leader && ", "true && leader is-leader && ", ""
 
 
 class Line(NamedTuple):

@@ -86,7 +86,7 @@ def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(nod
     """An `is-leader` line that claims is disabled too. One that only asks cannot be, and causes no error."""
     stop, start = map(readme_script, blocks("sh", "Stopping all jobs for a migration"))
     jobs = "".join(f"{RARELY} LEADER_JOB={job} true\n" for job in ("busy", "new", "retired"))
-    claims, asks = "LEADER_JOB=plain leader is-leader && true", "test -d / && leader is-leader && true"
+    claims, asks = "LEADER_JOB=plain leader is-leader && true", "true && leader is-leader && true"
     install_crontab(node, f"{RARELY} {claims}\n{RARELY} {asks}\n{GUARD}{jobs}", "retired")
     node.do("leader job disable retired")
     node.do("systemd-run leader once busy -c 'touch /run/busy; sleep 30; rm /run/busy'")

@@ -56,7 +56,7 @@ def test_ignored_file_gets_one_alert_and_its_runs_are_missed(cluster, fault):
     leader = cluster.leader()
     cluster.write_crontab(text, mode=mode)
     cluster.wait_until("02:00:10")
-    cluster.alerts.expect("2 jobs have stopped: pay, sync")
+    cluster.alerts.expect("2 jobs may not start: pay, sync")
     assert states(leader) == {"pay": "ignored", "sync": "ignored"}
     assert "ignored" in leader.request("/")[1]
     cluster.wait_until("02:03:50")
@@ -93,7 +93,7 @@ def test_runs_of_an_ignored_file_are_missed_after_a_reboot_of_all_machines(clust
         machine.boot()
     cluster.wait_until("02:04:30")
     assert missed(cluster.leader(), "pay") == 1
-    assert sum("2 jobs have stopped" in sent.text for sent in cluster.alerts.received) == 1
+    assert sum(": pay, sync" in sent.text for sent in cluster.alerts.received) == 1
 
 
 def test_file_that_cron_never_ran_gets_an_alert_but_no_missed_run(cluster):

@@ -35,7 +35,15 @@ ONLY_IN_CRON_D = (
 """The command `crontab` rejects a typo, and sets the name, mode and time of a personal crontab itself."""
 NEEDS_CANARY = "failing_alert_command"
 ALSO_ON_THE_LEADER = ("stopped_cron", "crontab_typo", "power_cut")
-QUICK_CASES = {("crashed_agent", "personal"), ("hung_cron", "root"), ("power_cut", "www-data")}
+QUICK_CASES = {
+    ("crashed_agent", "personal"),
+    ("hung_cron", "root"),
+    ("power_cut", "www-data"),
+    ("stalled_cron", "root"),
+    ("late_edit", "root"),
+    ("forgotten_crontab", "personal"),
+    ("missing_program", "root"),
+}
 
 
 def cases():

@@ -21,7 +21,7 @@ def notes(text, host=HOST):
     ("command", "corrected"),
     [
         (f"sleep 9; {G} && job", f"{G} && {{ sleep 9; job; }}"),
-        (f"test -e /x && {G} db && job >x 2>&1", f"{G} db && test -e /x && job >x 2>&1"),
+        (f"mountpoint /x && {G} db && job >x 2>&1", f"{G} db && mountpoint /x && job >x 2>&1"),
         (f"sleep 9; {G} && job +\\%F # why", f"{G} && {{ sleep 9; job +\\%F; }} # why"),
         (f"sleep 9 && {G} && job %input", f"{G} && sleep 9 && job %input"),
         (f"sleep 9; {G} && job \\;", f"{G} && {{ sleep 9; job \\;; }}"),

@@ -2,6 +2,9 @@
 
 import pytest
 
+from leader.doctor.crontab import critical_problems
+from leader.jobs.crontab.crontab_file import load_crontab
+from leader.model.inventory import SETTING_IGNORED
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST
 from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
@@ -96,3 +99,32 @@ def test_invalid_threshold_of_a_plain_line_is_reported_and_hides_no_failure(valu
         "warning setting-ignored",
         1,
     )
+
+
+@pytest.mark.parametrize(
+    ("command", "is_critical"),
+    [
+        ("LEADER_MAX_RUN=1h leader is-leader && job", True),
+        ("LEADER_RETRIES=2; leader is-leader && job", True),
+        ("LEADER_OVERLAP=wait leader is-leader && job", True),
+        ("LEADER_OVERLAP=skip leader is-leader -v && job", True),
+        ("LEADER_ELECTION=reports leader is-leader && job", True),
+        ("LEADER_ELECTION=default leader is-leader reports && job", True),
+        ("LEADER_ELECTION=reports leader is-leader reports && job", False),
+        ("LEADER_ELECTION=reports; leader is-leader $LEADER_ELECTION && job", False),
+        ("LEADER_OVERLAP=skip leader is-leader && job", False),
+        ("LEADER_OVERLAP=allow leader is-leader -v && job", False),
+        ("LEADER_ALERT_AFTER=3 leader is-leader && job", False),
+        ("LEADER_MAX_RUN= leader is-leader && job", False),
+        ("leader is-leader && LEADER_MAX_RUN=1h script", False),
+    ],
+)
+def test_setting_that_a_plain_guard_ignores_is_critical(command: str, *, is_critical: bool) -> None:
+    """Health then warns. A setting after the guard may be meant for a script."""
+    crontab = load_crontab("/etc/cron.d/app", f"{EVERY}{command}\n", HOST, ("default", "reports"))
+    assert ((1, SETTING_IGNORED) in critical_problems(crontab)) == is_critical
+
+
+def test_overlap_setting_above_a_plain_line_has_an_effect() -> None:
+    """The guard finds it in its environment."""
+    assert diagnose(f"LEADER_OVERLAP=skip\n{EVERY}leader is-leader && job") == ""

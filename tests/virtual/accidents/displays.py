@@ -4,11 +4,12 @@ import re
 from collections.abc import Callable
 
 from leader.base.durations import MINUTE_MS, SECOND_MS
-from tests.virtual.accidents.faults import is_candidate
+from tests.virtual.accidents.faults import is_candidate, lacks_program
 from tests.virtual.accidents.violations import Rule, Violation
 from tests.virtual.accidents.workload import CANARY, with_program_names
 
 NO_SPARE_DELAY_MS = 10 * MINUTE_MS + 30 * SECOND_MS
+PROGRAM_DELAY_MS = 3 * MINUTE_MS + 30 * SECOND_MS
 
 
 class DisplayChecker:
@@ -16,7 +17,7 @@ class DisplayChecker:
 
     def __init__(self, cluster) -> None:
         self._cluster = cluster
-        self._had_spare_ms = cluster.wall_ms()
+        self._had_spare_ms = self._had_programs_ms = cluster.wall_ms()
         self.violations: list[Violation] = []
 
     def inspect(self, stopped: list[str], is_alert_overdue: Callable[[], bool] = lambda: False) -> None:
@@ -24,6 +25,8 @@ class DisplayChecker:
         cluster = self._cluster
         if sum(map(_could_run_jobs, cluster.machines)) > 1:
             self._had_spare_ms = cluster.wall_ms()
+        if not any(lacks_program(it) for it in cluster.machines if is_candidate(it)):
+            self._had_programs_ms = cluster.wall_ms()
         for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
             verdict = machine.get("/v1/verdict")
             # The canary's failure is the test's own doing, and must not cover up anything else.
@@ -34,6 +37,8 @@ class DisplayChecker:
                 self._record(Rule.OK_WITHOUT_JOBS, machine.name)
             if is_ok and cluster.wall_ms() - self._had_spare_ms > NO_SPARE_DELAY_MS:
                 self._record(Rule.OK_WITHOUT_SPARE, machine.name)
+            if is_ok and cluster.wall_ms() - self._had_programs_ms > PROGRAM_DELAY_MS:
+                self._record(Rule.OK_WITHOUT_JOBS, f"{machine}, although a program is missing")
             if is_alert_overdue() and (is_ok or _shows_alert_delivery(machine)):
                 self._record(Rule.OK_WITHOUT_ALERTS, machine.name)
             if stopped and not verdict["is_pending"] and not _is_critical(verdict):

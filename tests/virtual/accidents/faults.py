@@ -1,4 +1,4 @@
-"""What is really wrong with the machines, and when. No agent is asked."""
+"""What is really wrong with the machines, and when. An agent is asked only whether it leads."""
 
 from collections.abc import Iterable
 from enum import Enum
@@ -17,6 +17,9 @@ class Fault(Enum):
     HUNG_CRON = "cron is hung"
     CRONTAB = "cron would not run the file's current lines with their guard"
     NO_CRONTAB = "the file is gone"
+    LEADER_WITHOUT_CRONTAB = "the file is gone, and the node leads"
+    DRIFT = "the machines' crontabs differ"
+    PROGRAM = "a job's program is missing, which another machine has"
     AGENT = "the agent does not respond"
     FREEZE = "the agent is frozen"
     CONFIGURATION = "the configuration file is damaged"
@@ -76,11 +79,15 @@ def _find_faults(machine) -> list[Fault]:
     cluster = machine.cluster
     usable = [it for it in cluster.servers if machine.reaches(it) and it.accepts_clients and not it.is_empty]
     able = [it for it in cluster.machines if is_candidate(it) and not it.is_paused]
+    has_file = machine.crontab_path().exists()
     conditions = {
         Fault.CRON: not machine.cron.is_running or machine.cron.is_hung,
         Fault.HUNG_CRON: machine.cron.is_hung,
         Fault.CRONTAB: not _is_crontab_intact(machine),
-        Fault.NO_CRONTAB: not machine.crontab_path().exists(),
+        Fault.NO_CRONTAB: not has_file,
+        Fault.LEADER_WITHOUT_CRONTAB: not has_file and machine.is_agent_responsive and machine.leads(),
+        Fault.DRIFT: len({repr(it.cron.entries()) for it in cluster.machines}) > 1,
+        Fault.PROGRAM: lacks_program(machine),
         Fault.AGENT: not machine.is_agent_responsive,
         Fault.FREEZE: machine.agent.is_running and machine.agent.is_suspended,
         Fault.CONFIGURATION: machine.config.read_text() != machine.settings.text(machine.name),
@@ -101,6 +108,12 @@ def _find_faults(machine) -> list[Fault]:
 def is_candidate(machine) -> bool:
     """Return whether a machine can lead, now or when its pause ends by itself."""
     return _is_eligible(machine) and not _has_moved_away(machine)
+
+
+def lacks_program(machine) -> bool:
+    """Return whether a machine lacks a program that a running agent can see on another."""
+    others = (it for it in machine.cluster.machines if it.is_agent_responsive)
+    return any(machine.missing_files - it.missing_files for it in others)
 
 
 def _has_moved_away(machine) -> bool:

@@ -52,6 +52,8 @@ class Machine:
         self.cron = Cron(self)
         self.is_on, self.is_shutting_down, self.is_disk_full = True, False, False
         self.has_command = True
+        self.missing_files: set[str] = set()
+        """The programs that it lacks, and the paths for which `test` fails. All others exist."""
         self.has_old_kernel = False
         """Whether its kernel tells no exit codes, as before Linux 6.15."""
         self.namesake: Machine | None = None

@@ -28,7 +28,7 @@ def corrected(command: str, host=HOST) -> str | None:
         (f"sleep 9 && {G} db && job >log # note", f"{G} db && sleep 9 && job >log # note"),
         (f"sleep 9; {G} && job &", f"{G} && {{ sleep 9; job; }}"),
         (f"sleep 9; {G} && a && b %input", f"{G} && {{ sleep 9; a && b; }} %input"),
-        (rf"test -e x && {G} && date +\%F", rf"{G} && test -e x && date +\%F"),
+        (rf"mountpoint x && {G} && date +\%F", rf"{G} && mountpoint x && date +\%F"),
         (f"{G} --timeout 5s && job", f"{G} && job"),
         (f". /srv/env; sleep 9; {G} && job", f"{OWN} && {{ . /srv/env; sleep 9; job; }}"),
     ],

@@ -2,7 +2,9 @@
 
 import json
 import os
+import pwd
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -11,10 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.durations import HOUR_MS
 from leader.base.sanitize import looks_generated
 from leader.doctor.crontab import critical_problems
 from leader.guards.line_name import job_name_for_line
 from leader.jobs.crontab import command_lookup
+from leader.jobs.crontab.claiming_lines import resolve_claims
 from leader.jobs.crontab.crontab_file import load_crontab
 from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, OTHER, SYSTEMD
 from leader.jobs.crontab.host import local_host
@@ -22,7 +26,7 @@ from leader.jobs.crontab.inventory_lines import inventory_lines
 from leader.jobs.crontab.scanner import CrontabScanner
 from leader.jobs.inventory.wire import decode_inventory, encode_inventory
 from leader.model.inventory import AskReason, CrontabInventory, CrontabIssue, IncompleteScanReason
-from leader.model.schedule import UTC
+from leader.model.schedule import UTC, TimeZone
 from leader.problems.asking_lines import ADVICE
 from tests.support.inventories import CrontabTree
 from tests.support.scheduler import scheduler_crontab
@@ -77,6 +81,11 @@ CLAIMING = [
     "$LEADER is-leader && job",
     '"${LEADER}" is-leader && job',
 ]
+AFTER_TEST = [
+    f"test -x /srv/job && {G} && /srv/job",
+    f"[ -e x ] || exit; {G} && job",
+    f"cd / && [ -e x ] && test -d y && {G} && job",
+]
 ASKING = {
     AskReason.USES_ANSWER: [
         G,
@@ -123,8 +132,7 @@ ASKING = {
     AskReason.OPTIONS: [f"{G} --timeout 5s && job", f"{G} db -v && job", f"{G} --for=5s && job"],
     AskReason.NOT_FIRST: [
         f"sleep 5; {G} && job",
-        f"test -e x && {G} && job",
-        f"[ -e x ] || exit; {G} && job",
+        f"! test -e x && {G} && job",
         f"a; {G} && job",
         f"cd x || a; {G} && job",
         f"cd x || {{ {G} && job; }}",
@@ -182,7 +190,7 @@ def write_program(path, text):
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
-        *((command, CLAIMS) for command in CLAIMING),
+        *((command, CLAIMS) for command in CLAIMING + AFTER_TEST),
         *((command, reason) for reason, commands in ASKING.items() for command in commands),
     ],
 )
@@ -468,3 +476,66 @@ def test_line_from_an_older_agent_only_asks_without_a_reason(tree):
     for length in (10, 13):
         text = json.dumps(document | {"lines": [document["lines"][0][:length]]})
         assert decisions(decode_inventory(text).lines) == [""]
+
+
+@pytest.mark.parametrize("command", [*AFTER_TEST, f"{G} && test -e x && job"])
+def test_test_before_the_guard_makes_a_line_conditional_but_excuses_no_exit_code(tree, command):
+    """A run was claimed, so that test has passed, and the code 1 is the job's."""
+    tree.write(f"{PATH}0 3 * * * root {command}\n")
+    (line,) = scan(tree)
+    expected = (True, ()) if command in AFTER_TEST else (False, (1,))
+    assert (line.is_conditional, line.result_rules.harmless_codes) == expected
+
+
+@pytest.mark.parametrize(
+    ("times", "commands", "share_name"),
+    [
+        (("10 2 * * *", "0 3 * * *"), "ab", False),
+        (("10 2 * * *", "40 2 * * *"), "ab", False),
+        (("10 2 * * *", "0 3 * * *"), "aa", True),
+        (("10 2 * * *", "1 3 * * *"), "ab", True),
+        (("10 2 * * 0", "0 3 * * 1-6"), "ab", True),
+    ],
+)
+def test_commands_share_no_name_if_summer_time_makes_them_due_together(times, commands, share_name):
+    """Cron calls the lines of the skipped hour at its end. Both lines claim in any case."""
+    zone = TimeZone("America/New_York", -5 * HOUR_MS, ((1_805_007_600_000, -4 * HOUR_MS),))
+    lines = []
+    for at, command in zip(times, commands, strict=True):
+        crontab = load_crontab(
+            "/etc/cron.d/app", f"{PATH}{at} root LEADER_JOB=dump {G} && {command}\n", HOST, ()
+        )
+        lines += [line for _, line in inventory_lines(crontab, crontab.guarded[0], zone)]
+    assert [(line.job == "dump", line.is_claiming) for line in resolve_claims(lines)] == [
+        (share_name, True)
+    ] * 2
+
+
+def test_line_of_a_second_account_with_one_id_has_the_name_that_its_guard_derives(tree, monkeypatch):
+    """Hosting panels make such accounts. `jobs.users` has only the second one."""
+    first = pwd.struct_passwd(("shop", "x", 4711, 33, "", "/", "/bin/sh"))
+    monkeypatch.setattr(pwd, "getpwnam", lambda _name: first)
+    monkeypatch.setattr(pwd, "getpwuid", lambda _uid: first)
+    text = f"{PATH}0 3 * * * shop-deploy {G} && a\nSHELL=/usr/bin/leader-once\n0 3 * * * shop-deploy b\n"
+    tree.write(text)
+    lines = scan(tree, may_claim=lambda user: user in ("root", "shop-deploy"))
+    names = [job_name_for_line("shop", "default", command) for command in (f"{G} && a".encode(), b"b")]
+    assert [(line.job, line.user, line.may_claim) for line in lines] == [
+        (name, "shop", True) for name in names
+    ]
+
+
+@pytest.mark.parametrize(("mode", "more"), [(0o644, ""), (0o600, "61 * * * * typo\n")])
+def test_personal_crontab_that_cron_may_ignore_keeps_its_claims(tree, mode, more):
+    """Cron may still run the version that it has loaded."""
+    tree.write(f"{PATH}0 3 * * * {G} && job\n{more}", f"{SPOOL}/nobody", mode=mode)
+    assert [line.is_personal for line in scan(tree)] == [True]
+
+
+def test_hung_search_for_programs_leaves_them_unknown_and_the_lines_listed(tree, monkeypatch):
+    """The program is on a hung network mount."""
+    monkeypatch.setattr("leader.jobs.crontab.scanner.PROGRAMS_TIMEOUT_S", 0.1)
+    tree.write(f"{PATH}0 3 * * * root {G} && /mnt/job\n")
+    host = replace(HOST, has_program=lambda name, _path: name != "/mnt/job" or signal.pause())
+    inventory = CrontabScanner(tree.root, host, ("default",), UTC, critical_problems).scan()
+    assert (inventory.jobs_without_program, decisions(inventory.lines)) == (None, [CLAIMS])
