@@ -15,7 +15,6 @@ from leader.jobs.crontab.dialects import DAYS
 from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines
 from leader.jobs.crontab.parser import CronHostEnvironment, ParsedCrontab
 from leader.jobs.crontab.time_zones import is_known_zone, named_zone
-from leader.model.inventory import SETTING_IGNORED
 from leader.model.schedule import UTC
 
 IMPACT = "so `leader cron` does not start"
@@ -34,8 +33,7 @@ def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
         problems += (
             problem
             for problem in find_problems(crontab, skipped=ADVISORY_RULES)
-            if (problem.severity is CRITICAL and problem.code != SETTING_IGNORED)
-            or problem.code == "crontab-setting-unknown"
+            if problem.severity is CRITICAL or problem.code == "crontab-setting-unknown"
         )
         problems += check_other_dialects(crontab)
         problems += check_monitoring(crontab)

@@ -37,16 +37,16 @@ The rules, stated in full in `leader/DESIGN.md`, are implemented here:
 
 At-most-once ticks (in `leader/jobs/claims`). A *tick* is one scheduled time of a *job*, at which every node
 calls it. A *run* starts at most once within the *gap*. The gap is measured between calls, so a late claim
-still belongs to its own tick. Only the leader claims a tick, at every instance. An instance grants the claim
-if its record names exactly this holder and the claim lists every start that the instance stores. The agent
-therefore checks each start itself, using the two callers' clocks, since an instance's clock may be set at any
-time. The job starts after Q grants, if the agent still leads after the last one, and if no instance nor the
-agent knows of a start within the gap.
+still belongs to its own tick. Only the leader begins to claim a tick, at every instance. An instance grants
+the claim if its record names exactly this holder and the claim lists every start that the instance stores.
+The agent therefore checks each start itself, using the two callers' clocks, since an instance's clock may be
+set at any time. A former leader finishes a claim that some instance stores, without a holder. The job starts
+after Q grants, if no instance nor the agent knows of a start within the gap. Unless the agent still leads, a
+later reply must show each grant as stored.
 
-The majorities of two consecutive leaders overlap. At a shared instance, the earlier leader's start was either
-written first, so the later claim finds it, or arrives afterwards and fails the holder check. A claim is not
-withdrawn when the job ends, so a late clock cannot start it again. The wait timeout is shorter than the gap,
-so a late waiter cannot either. A node rewrites its starts to an instance that lost them.
+The majorities of two claims overlap, and the shared instance shows the earlier one to the later. A claim is
+not withdrawn when the job ends, so a late clock cannot start it again. The wait timeout is shorter than the
+gap, so a late waiter cannot either. A node rewrites its starts to an instance that lost them.
 
 Read `elector.py` first, and the other files in this order:
 

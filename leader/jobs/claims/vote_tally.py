@@ -13,6 +13,7 @@ class JobClaimVoteTally:
     """Count the Redis servers' votes on this node's request to start one scheduled run of a job."""
 
     nonce: str
+    node: str
     quorum: JointQuorum
     _confirmed: dict[str, str] = field(default_factory=dict)
     """The servers whose latest reply shows this node as the holder."""
@@ -47,8 +48,10 @@ class JobClaimVoteTally:
     def _is_stored(self, result: RunOperationResult) -> bool:
         """Return whether a Redis reply shows that the server already stores this request's run as running."""
         # Only a running run is a granted claim. The same ID may also be stored as missed or interrupted.
+        # And a caller may have copied the ID from another node's claim.
         return result.verdict is not RunOperationVerdict.STARTED and any(
-            run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
+            (run.nonce, run.node, run.state) == (self.nonce, self.node, RunState.RUNNING)
+            for run in result.runs
         )
 
     def needs_grant(self, instance: str) -> bool:

@@ -141,7 +141,8 @@ def patch_claim_timeouts(monkeypatch: pytest.MonkeyPatch, silence_ns: int, agent
     """Set the liveness timeout and the time to wait for a missing agent."""
     for module in (claims, async_client):
         monkeypatch.setattr(module, "LIVENESS_TIMEOUT_NS", silence_ns)
-    monkeypatch.setattr(claims, "DEFAULT_AGENT_WAIT_MS", agent_wait_ms)
+    for timeout in ("DEFAULT_AGENT_WAIT_MS", "MIN_DEFAULT_WAIT_MS"):
+        monkeypatch.setattr(claims, timeout, agent_wait_ms)
     monkeypatch.setattr(claims, "LOST_RESPONSE_RETRY_NS", 0)
 
 
@@ -155,6 +156,28 @@ def test_once_reports_hung_agent_despite_long_gap(
         hung.listen()
         with pytest.raises(AgentUnreachable, match="did not answer in time: check whether it is hung"):
             block(path, fail_if_entered, gap=3600)
+
+
+@pytest.mark.parametrize(
+    ("gap_s", "wait_s", "is_lost", "limit_s"),
+    [
+        (45, None, False, 20),
+        (45, None, True, 30),
+        (3600, None, True, 30),
+        (45, 12, True, 12),
+        (45, 0, True, 5),
+    ],
+)
+def test_caller_whose_response_was_lost_waits_as_long_as_the_other_nodes(
+    monkeypatch: pytest.MonkeyPatch, *, gap_s: int, wait_s: int | None, is_lost: bool, limit_s: int
+) -> None:
+    """Its agent may have stored the claim, and is then unreachable."""
+    call = claims.JobInvocation("socket", "report", "default")
+    attempt = JobClaimOptions(gap=gap_s, wait=wait_s).create_attempt(call)
+    attempt.should_give_up((claims.AgentResponseLostError if is_lost else AgentUnreachable)("gone"))
+    for elapsed_s in (limit_s - 1, limit_s):
+        monkeypatch.setattr(claims, "now_ns", lambda s=elapsed_s: call.called_ns + s * NS_PER_S)
+        assert attempt.should_give_up(AgentUnreachable("gone")) == (elapsed_s == limit_s)
 
 
 def test_claim_deadline_allows_for_hung_redis_server(path: Path) -> None:

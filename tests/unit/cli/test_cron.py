@@ -153,6 +153,12 @@ def test_bad_variable_or_directory_gets_one_sentence_and_starts_nothing(director
     assert cause in result.stderr
 
 
+@pytest.mark.parametrize("shell", ["", "SHELL=/bin/sh\n"])
+def test_setting_before_a_plain_guard_refuses_no_crontab(check, shell):
+    """Under a system cron it is a critical finding. Here `leader-once` runs every line, and obeys it."""
+    assert len(check(f"{shell}0 3 * * * LEADER_MAX_RUN=1h leader is-leader && true\n".encode())) == 1
+
+
 def test_certain_cycle_is_refused(check):
     """None of its jobs could ever start."""
     with pytest.raises(ConfigurationError, match="a needs b, which needs a"):

@@ -17,7 +17,7 @@ EMPTY = RunOperationResult(RunOperationVerdict.NOT_HOLDER, ())
 
 def tally_after(*results: RunOperationResult) -> JobClaimVoteTally:
     """Return the tally after two of three servers have each sent these replies."""
-    tally = JobClaimVoteTally(OWN_RUN.nonce, JointQuorum((NAMES,)))
+    tally = JobClaimVoteTally(OWN_RUN.nonce, OWN_RUN.node, JointQuorum((NAMES,)))
     for result in results:
         for name in "12":
             tally.on_reply(name, name, result, is_current_holder=True)
