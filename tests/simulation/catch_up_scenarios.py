@@ -126,8 +126,8 @@ def _end_outage_and_catch_up(cluster: Scenario) -> None:
     "a scheduled call claims as an outage begins",
     CAUGHT_UP,
     TICK_CLAIM,
-    "not self._tally.is_holder_confirmed",
-    "(self.request.is_late and not self._tally.is_holder_confirmed)",
+    "return self._tally.is_holder_confirmed",
+    "return not self.request.is_late or self._tally.is_holder_confirmed",
 )
 def outage_begins_just_before_the_run() -> None:
     """A still has its lease. A claim on the remaining server would count as a start."""
@@ -144,8 +144,8 @@ def outage_begins_just_before_the_run() -> None:
     "a late call claims as an outage begins",
     CAUGHT_UP,
     TICK_CLAIM,
-    "not self._tally.is_holder_confirmed",
-    "not (self.request.is_late or self._tally.is_holder_confirmed)",
+    "return self._tally.is_holder_confirmed",
+    "return self.request.is_late or self._tally.is_holder_confirmed",
 )
 def outage_begins_between_check_and_claim() -> None:
     """The late call claims nothing, so the run stays missed and a later call can start it."""

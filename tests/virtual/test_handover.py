@@ -222,11 +222,13 @@ def test_yes_without_a_claim_delays_a_preemption_and_is_not_repeated(cluster):
     assert_run_starts_on_a(cluster)
 
 
-def test_hung_cron_hands_over_at_second_45_and_costs_one_reported_run(cluster):
+def test_hung_cron_hands_over_at_second_45_and_costs_a_reported_run_if_something_asks(cluster):
     """The follower cannot tell a hung cron from a yes without a claim."""
     a, b = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE), election="")
     cluster.wait_until("02:01:30")
     a.cron.hang()
+    cluster.wait_until("02:02:03")
+    a.output_of("leader is-leader")
     cluster.wait_for(b.leads, within_s=90, step_s=0.5)
     assert LONG_WINDOW_END <= cluster.time <= "02:02:46"
     cluster.wait_until("02:03:30")
