@@ -92,7 +92,7 @@ class JobRunTracker:
         self._fetcher = ChangedRunFetcher(node, workers, self.cache, self._merge_stored_runs, timeout_ns)
         self._local_runs: dict[str, LocalJobRun] = {}
         self.delayed_reports: dict[str, Instant] = {}
-        """By job name, when a client's report was last seen waiting for a lookup."""
+        """By job name, when a client's request was last known to be delayed."""
         self._started_at = clock.now_ns()
         # One interval each to notice the node's return, for its own check, and for its report to arrive.
         self._returns = NodeReturnTracker(self._started_at, RECONNECT_TIMEOUT_NS + 3 * self.check_interval_ns)
@@ -178,10 +178,10 @@ class JobRunTracker:
         local.exceeded_limit, local.disconnected_at = limit, clock.now_ns()
 
     def on_delayed_report(self, job: str) -> None:
-        """Record that a client's report about a job is waiting for the lookup of its user or group.
+        """Give a job's runs more time before they count as interrupted, since a client's request is to come.
 
-        The report cannot be accepted before its permission is known. But a run that counted as interrupted
-        in the meantime could be rerun while it is still running. So the job's runs get more time.
+        It may be a report that waits for the lookup of its user or group. A run that counted as interrupted
+        in the meantime could be rerun while it is still running.
         """
         self.delayed_reports[job] = clock.now_ns()
 
