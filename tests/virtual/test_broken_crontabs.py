@@ -101,7 +101,7 @@ def test_file_that_cron_never_ran_gets_an_alert_but_no_missed_run(cluster):
     start(cluster)
     cluster.write_crontab(f"{GUARD}* * * * * root LEADER_JOB=new new\n", "new", mode=0o666)
     cluster.wait_until("02:03:50")
-    cluster.alerts.expect("ignores /etc/cron.d/new")
+    cluster.alerts.expect("may ignore /etc/cron.d/new")
     assert states(cluster.leader()) == {"new": "ignored", "pay": "done", "sync": "done"}
 
 
@@ -114,7 +114,7 @@ def test_leader_that_ignores_its_file_hands_over_and_is_reported_as_a_follower(c
     cluster.alerts.expect()
     assert states(cluster.leader()) == {"pay": "done", "sync": "done"}
     cluster.wait_until("02:04:30")
-    (alert,) = cluster.alerts.expect(f"cron on {broken.name} ignores {FILE}")
+    (alert,) = cluster.alerts.expect(f"cron on {broken.name} may ignore {FILE}")
     assert "stopped" not in alert.text
 
 
