@@ -103,9 +103,9 @@ def many_late_runs(cluster, _leader):
     assert [sent for sent in recoveries if " late on " in sent.text] == cluster.alerts.received[-1:]
 
 
-@chain_row("holding", lost=(*CHAIN, "billing"), max_notifications=1)
+@chain_row("holding", lost=(*CHAIN, "billing"), max_notifications=2)
 def crash_during_the_rerun(cluster, leader):
-    """The dump takes down each machine that runs it."""
+    """The dump takes down each machine that runs it. The first alert may be sent before the second crash."""
     leader.power_off()
     yield SHORT_S
     leader.boot()
