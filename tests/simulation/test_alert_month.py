@@ -149,7 +149,7 @@ def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> No
         (call_rules, "has_start", lambda *_: False, True),
         (call_rules, "_covers", lambda *_: True, True),
         (call_rules, "_covers", lambda *_: False, True),
-        (schedule_check, "_is_accounted_for", lambda *_: False, False),
+        (schedule_check, "is_accounted_for", lambda *_: False, False),
         (schedule_check, "_has_other_version_run", lambda *_: False, False),
         (schedule_check, "_has_other_version_run", lambda *_: True, True),
         (timers.ProblemTimers, "has_passed_delay", lambda *_: True, False),
