@@ -7,6 +7,7 @@ in its middle, and renames each job whose line has the release directory.
 import fcntl
 import json
 import sys
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,7 +19,7 @@ from leader.guards.line_name import job_name_for_line
 from tests.e2e.installed import build_wheel, run
 from tests.e2e.released import PREVIOUS_VERSION, Release, install_release
 from tests.integration.long_leases import seed_released_lease
-from tests.support.cron_cluster import CronCluster, CronNode, cron_cluster, needs_cron_cluster
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster, needs_cron_cluster
 from tests.support.job_api import problem_kinds, request
 from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.polling import until
@@ -126,13 +127,25 @@ def restart(node: CronNode) -> None:
     node.start()
 
 
-@pytest.mark.parametrize("leader_position", [2, 0], ids=["leader last", "leader first"])
-@pytest.mark.parametrize("load_new_code", [CronNode.reload, restart])
+@pytest.mark.parametrize(
+    ("load_new_code", "leader_position", "real_second"),
+    [
+        pytest.param(CronNode.reload, 2, 0, id="reload, leader last"),
+        pytest.param(CronNode.reload, 0, 15, id="reload, leader first"),
+        pytest.param(restart, 2, 30, id="restart, leader last"),
+        pytest.param(restart, 0, 45, id="restart, leader first"),
+    ],
+)
 def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
-    upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None], leader_position: int
+    upgrade: RollingUpgrade, load_new_code: Callable[[CronNode], None], leader_position: int, real_second: int
 ) -> None:
-    """Each mix of versions runs the lines for a minute. `charge eu` is disabled after its first run."""
+    """Each mix of versions runs the lines for a minute. `charge eu` is disabled after its first run.
+
+    The cases run side by side. Each has its minutes begin at another second of the real clock, or over a
+    hundred guards would start at once on one machine, and outlast the timeout of a call that only asks.
+    """
     cluster = upgrade.cluster
+    time.sleep((real_second - 40 - time.time()) % MINUTE_S)
     leader = cluster.start(minute_in_s=40)
     first_minute = upgrade.run_one_minute()
     line = f"leader is-leader && {cluster.directory}/releases/{RELEASES[0]}/charge eu"
