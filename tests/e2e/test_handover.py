@@ -44,7 +44,7 @@ def test_stop_waits_for_due_cron_line(cluster: CronCluster) -> None:
     assert "missed" not in problem_kinds(successor)
 
 
-def test_run_lost_to_a_cron_restart_across_the_minute_is_reported(cluster: CronCluster) -> None:
+def test_follower_starts_the_run_that_a_cron_restart_across_the_minute_skips(cluster: CronCluster) -> None:
     """A new daemon starts no job of the minute in which it was started."""
     leader, minute = start(cluster, 6)
     cluster.sleep_until(minute, -0.3)
@@ -52,14 +52,10 @@ def test_run_lost_to_a_cron_restart_across_the_minute_is_reported(cluster: CronC
     cluster.sleep_until(minute, 0.2)
     leader.start_cron()
     (follower,) = cluster.others(leader)
-    until(lambda: "missed" in status_of(follower, "job")["recent"], "the run is shown as missed")
-    assert "missed" in problem_kinds(follower)
-    cluster.sleep_until(minute + 1, 10)
-    until(
-        lambda: status_of(follower, "job")["recent"][:2] == [PLAIN_SUCCESS, "missed"],
-        "the next run has ended",
-    )
-    assert [run.minute for run in cluster.runs("job") if run.minute >= minute] == [minute + 1]
+    cluster.sleep_until(minute, 50)
+    assert [run.node for run in cluster.runs("job") if run.minute >= minute] == [follower.name]
+    assert status_of(follower, "job")["recent"][0] == PLAIN_SUCCESS
+    assert "missed" not in problem_kinds(follower)
 
 
 @pytest.mark.parametrize("command", ["pause", "step-down"])

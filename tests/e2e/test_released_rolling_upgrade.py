@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
+from leader.base.clock import wall_ms
 from leader.guards.line_name import job_name_for_line
 from tests.e2e.installed import build_wheel, run
 from tests.e2e.released import PREVIOUS_VERSION, Release, install_release
@@ -145,7 +146,7 @@ def test_rolling_upgrade_loses_no_run_repeats_none_and_sends_no_alert(
     hundred guards would start at once on one machine, and outlast the timeout of a call that only asks.
     """
     cluster = upgrade.cluster
-    time.sleep((real_second - 40 - time.time()) % MINUTE_S)
+    time.sleep((real_second - 40 - wall_ms() / 1000) % MINUTE_S)
     leader = cluster.start(minute_in_s=40)
     first_minute = upgrade.run_one_minute()
     line = f"leader is-leader && {cluster.directory}/releases/{RELEASES[0]}/charge eu"
