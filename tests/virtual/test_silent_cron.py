@@ -42,6 +42,18 @@ def test_follower_starts_the_run(cluster, fault, skew_s):
     assert cluster.job("invoices").nodes == [follower.name]
 
 
+@pytest.mark.parametrize(("resumed_s", "starter"), [(24, 0), (26, 1)])
+def test_slow_cron_keeps_the_leadership_until_second_25(cluster, resumed_s, starter):
+    """After that, its late call finds the follower's start."""
+    machines = start(cluster, LINE)
+    cluster.wait_until("01:56:59.5")
+    machines[0].cron.hang()
+    cluster.wait_until(f"01:57:{resumed_s}")
+    machines[0].cron.resume()
+    cluster.wait_until("01:57:55")
+    assert cluster.job("invoices").nodes == [machines[starter].name]
+
+
 def test_yes_without_a_claim_is_not_repeated(cluster):
     """The job starts on a mere yes, as behind a wrapper."""
     leader, _ = start(cluster, LINE)

@@ -539,3 +539,10 @@ def test_hung_search_for_programs_leaves_them_unknown_and_the_lines_listed(tree,
     host = replace(HOST, has_program=lambda name, _path: name != "/mnt/job" or signal.pause())
     inventory = CrontabScanner(tree.root, host, ("default",), UTC, critical_problems).scan()
     assert (inventory.jobs_without_program, decisions(inventory.lines)) == (None, [CLAIMS])
+
+
+def test_each_program_that_a_line_needs_is_listed_once():
+    """A program that the line tests for may be absent on purpose."""
+    command = f"{G} && /opt/sh -c /srv/a && /opt/sh -c /srv/b && test -x /srv/c && /srv/c"
+    crontab = load_crontab("/etc/cron.d/app", f"{PATH}0 3 * * * root {command}\n", HOST, ())
+    assert sorted(command_lookup.program_paths(crontab.guarded[0])) == ["/opt/sh", "/srv/a", "/srv/b"]
