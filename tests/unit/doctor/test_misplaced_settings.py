@@ -128,3 +128,10 @@ def test_setting_that_a_plain_guard_ignores_is_critical(command: str, *, is_crit
 def test_overlap_setting_above_a_plain_line_has_an_effect() -> None:
     """The guard finds it in its environment."""
     assert diagnose(f"LEADER_OVERLAP=skip\n{EVERY}leader is-leader && job") == ""
+
+
+def test_finding_about_a_mistyped_overlap_setting_names_the_value_that_works() -> None:
+    """A plain line needs no other guard for it."""
+    text = f"{EVERY}LEADER_OVERLAP=skipp leader is-leader && job\n"
+    (finding,) = (it for it in check_text("/etc/cron.d/app", text, (), HOST) if it.code == SETTING_IGNORED)
+    assert "only as skip" in finding.why
