@@ -7,8 +7,8 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 # A bug in a guard can signal the wrong process, or leave its children behind. In a PID namespace it sees only
 # the tests' processes, which all end with it. The shell stays as process 1, and collects the orphans.
@@ -16,6 +16,13 @@ ISOLATED = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", 
 LIMITED_MEMORY = ("prlimit", f"--data={4 << 30}")
 """For a bug that appends to a list forever."""
 PLUGIN = ("-p", "tests.mutation.plugin")
+
+
+class Failure(NamedTuple):
+    """A test that has failed, or that was running when the time was up."""
+
+    test: str
+    is_timeout: bool
 
 
 def git(directory: Path, *arguments: str, **variables: str) -> str:
@@ -64,7 +71,7 @@ class Checkout:
         options = f"TESTS={' '.join(PLUGIN)} --record-probes={directory} --tb=no -rN"
         subprocess.run([*ISOLATED, "make", "--silent", target, options], cwd=self.path, check=False)
 
-    def first_failure(self, tests: Sequence[str], timeout_s: float) -> str | None:
+    def first_failure(self, tests: Sequence[str], timeout_s: float) -> Failure | None:
         """Run tests in this order, and return the first that fails or hangs."""
         listed = self.path / "build/tests.json"
         listed.write_text(json.dumps(tests))
@@ -81,8 +88,10 @@ class Checkout:
             "",
             *files,
         ]
-        with suppress(subprocess.TimeoutExpired, subprocess.CalledProcessError):
+        try:
             command = [*ISOLATED, *LIMITED_MEMORY, *pytest]
             subprocess.run(command, cwd=self.path, capture_output=True, timeout=timeout_s, check=True)
-            return None
-        return listed.with_suffix(".current").read_text()
+        except (subprocess.TimeoutExpired, subprocess.CalledProcessError) as error:
+            is_timeout = isinstance(error, subprocess.TimeoutExpired)
+            return Failure(listed.with_suffix(".current").read_text(), is_timeout)
+        return None

@@ -74,6 +74,11 @@ class OrderedSelection:
         by_id = {item.stash[TEST_ID]: item for item in items}
         items[:] = [by_id[test] for test in self._tests if test in by_id]
 
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_timeout_set_timer(self) -> bool:
+        """Turn off pytest-timeout, which would report a hang as a failure. The caller has a timeout."""
+        return True
+
     def pytest_runtest_logstart(self, nodeid: str) -> None:
         """Name the test beforehand, since a bug may hang or kill this process."""
         self._current.write_text(nodeid)

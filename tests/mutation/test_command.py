@@ -31,6 +31,26 @@ def test_in_killed_process_without_environment():
     code = "from leader.numbers import sign; import os; print(sign(1), flush=True); os.kill(os.getpid(), 9)"
     assert subprocess.run([sys.executable, "-c", code], env={}, capture_output=True).stdout == b"some\\n"
 """
+FLAKY_TEST = """\
+from leader.numbers import reset
+
+def test_fails_in_its_second_run():
+    reset([])
+    with open("runs", "a") as runs:
+        runs.write("x")
+        assert runs.tell() != 2
+"""
+LOOPING_TEST = """\
+import pytest, time
+from leader.numbers import reset
+
+@pytest.mark.timeout(5)
+def test_reset_ends_the_loop():
+    counter = [1]
+    while counter:
+        reset(counter)
+        time.sleep(0.01)
+"""
 MAKEFILE = f"""\
 venv:
 \tln -s {sys.prefix} .venv
@@ -84,6 +104,27 @@ def test_only_a_test_that_passes_without_the_bug_catches_it(project):
         f"survived: {untested}",
     ]
     assert (project / "leader/numbers.py").read_text() == SOURCE + UNTESTED_SOURCE
+
+
+def test_test_that_fails_once_catches_nothing(project):
+    """Its first run is the measurement, and its second has the bug."""
+    (project / "tests/test_numbers.py").write_text(FLAKY_TEST)
+    output = mutate(project, "--since", "HEAD").stdout
+    assert "survived 1 of 1 tests" in output
+    assert (project / "build/mutate/runs").read_text() == "xxxx"
+
+
+def test_timeout_is_listed_apart_and_is_no_catch(project):
+    """Without the statement, the test's loop never ends."""
+    (project / "tests/test_numbers.py").write_text(LOOPING_TEST)
+    with (project / "tests/mutation/trial.py").open("a") as trial:
+        trial.write("START_TIMEOUT_S = 10\n")
+    output = mutate(project, "--since", "HEAD").stdout
+    assert "    timed out in tests/test_numbers.py::test_reset_ends_the_loop" in output
+    assert output.splitlines()[-2:] == [
+        "caught 0 of 1 bugs, drawn from 1 with seed 1",
+        "timed out: leader/numbers.py:6: `counter.clear()` -> `pass`",
+    ]
 
 
 @pytest.mark.parametrize(
