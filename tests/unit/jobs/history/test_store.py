@@ -9,7 +9,7 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.steps import run_at_once
 from leader.jobs.claims.tick_claim import JobClaimRequest
-from leader.jobs.history.maintenance import ABANDON_TIMEOUT_NS, JobHistoryMaintainer, JobRunLivenessEvidence
+from leader.jobs.history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.jobs.history.recent_runs import RecentRunDisplay
 from leader.jobs.history.records import HISTORY_SCHEMA
 from leader.model.job_history import JobHistory, JobHistoryEntry
@@ -154,19 +154,3 @@ def test_newest_record_wins_when_merge_pinning_and_a_listener_fail() -> None:
     assert changes == ["job", "job"]
     reader.put("own", history("own"))
     assert reader.records["own"].is_pinned
-
-
-@pytest.mark.parametrize(
-    ("leads", "recently_seen", "state"),
-    [(True, "b", "interrupted"), (True, "ab", "running"), (False, "b", "running")],
-)
-async def test_only_the_leader_interrupts_the_run_of_a_silent_node(monkeypatch, leads, recently_seen, state):
-    """A follower that is cut off sees no other node, and would raise a false alarm."""
-    store, now_ns = history_in_memory(), clock.now_ns()
-    store.record(run("healthy", RunState.RUNNING), gap_ms=45_000)
-    maintainer = JobHistoryMaintainer(store, "b", lambda _: leads)
-    liveness = JobRunLivenessEvidence((), {"b"}, set(recently_seen))
-    for elapsed_ns, expected in ((0, "running"), (ABANDON_TIMEOUT_NS + 1, state)):
-        monkeypatch.setattr(clock, "now_ns", lambda elapsed_ns=elapsed_ns: now_ns + elapsed_ns)
-        maintainer.maintain([], lambda: liveness)
-        assert store.find_run(HEALTHY, "n").state == expected

@@ -95,3 +95,17 @@ async def test_hung_transaction_times_out_and_none_queues_behind_it(file, monkey
     released.set()
     await eventually(file._transaction.done)
     assert await file.call(count) == 1
+
+
+async def test_last_write_is_done_before_the_exit(file, monkeypatch):
+    """The process ends right afterwards, and so would a thread that nobody waits for."""
+    monkeypatch.setattr(database, "CLOSE_TIMEOUT_S", WAIT_TIMEOUT_S)
+    done = []
+
+    def insert_slowly(db):
+        threading.Event().wait(0.02)
+        done.append(insert(db))
+
+    file.write_before_exit(insert_slowly)
+    assert done
+    assert await file.call(count) == 2
