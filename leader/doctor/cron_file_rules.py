@@ -251,7 +251,7 @@ def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             )
         elif ranges:
             impact = "the job starts only at the schedule's other times"
-            yield CrontabProblem(WARNING, "crontab-schedule", entry.number, cause, impact, remedy)
+            yield CrontabProblem(CRITICAL, "crontab-schedule", entry.number, cause, impact, remedy)
 
 
 def _matches_once_repaired(entry: CronEntry, ranges: dict[str, str], cron: CronDialect) -> bool:

@@ -26,6 +26,8 @@ class CrontabProblem:
     impact: str
     remedy: str = ""
     edits: tuple[TextEdit, ...] = ()
+    blocks_start: bool = True
+    """Whether `leader cron` refuses the crontab if this is critical. An upgrade must not stop a container."""
 
 
 def missing_program_severity(crontab: ParsedCrontab) -> FindingSeverity:

@@ -50,18 +50,17 @@ RULES = (
 )
 """In the order in which their findings are reported."""
 ADVISORY_RULES = {
-    *cron_guard_rules.RULES,
+    cron_guard_rules.check_guard_prefix,
     cron_shell_rules.check_bash_redirects,
     *cron_result_rules.RULES,
     *cron_exit_rules.RULES,
     *cron_process_rules.RULES,
-    *cron_redirect_rules.RULES,
     *cron_lock_rules.RULES,
     cron_call_rules.check_program_paths,
     cron_job_rules.check_cleanup_jobs,
     *cron_claim_rules.RULES,
 }
-"""Rules whose findings raise no alert. The agent's scan skips them, because its CPU time is limited."""
+"""Rules without a critical finding. The agent's scan skips them, because its CPU time is limited."""
 SYSTEM_CRON_RULES = {
     cron_file_rules.check_file_name,
     cron_file_rules.check_permissions,

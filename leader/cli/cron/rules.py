@@ -8,7 +8,9 @@ from leader.base.capacity import MAX_LINES
 from leader.base.shell_parser import TextEdit
 from leader.doctor import DoctorFinding
 from leader.doctor.cron_file_rules import possible_user
+from leader.doctor.cron_guard_rules import check_inverted_guard
 from leader.doctor.cron_problem import CRITICAL, CrontabProblem
+from leader.doctor.cron_redirect_rules import check_truncated_files
 from leader.doctor.crontab import ADVISORY_RULES, find_problems, to_findings
 from leader.guards.crontab_shell import FROM_CRONTAB
 from leader.jobs.crontab.dialects import DAYS
@@ -18,6 +20,8 @@ from leader.jobs.crontab.time_zones import is_known_zone, named_zone
 from leader.model.schedule import UTC
 
 IMPACT = "so `leader cron` does not start"
+NON_BLOCKING_RULES = {*ADVISORY_RULES, check_inverted_guard, check_truncated_files}
+"""Neither their findings nor their CPU time may stop a crontab that has worked. Health reports its faults."""
 WEEKDAY = f"(?:{'|'.join(DAYS)})"
 WEEKDAY_FIELD = re.compile(rf"{WEEKDAY}(?:[,-]{WEEKDAY})*\s", re.IGNORECASE)
 LITERAL_PERCENT = re.compile(r"[^%#]*(?:\d%\s|[/=]%|\bprintf\s+%)")
@@ -32,8 +36,9 @@ def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
         problems += check_entries(crontab)
         problems += (
             problem
-            for problem in find_problems(crontab, skipped=ADVISORY_RULES)
-            if problem.severity is CRITICAL or problem.code == "crontab-setting-unknown"
+            for problem in find_problems(crontab, skipped=NON_BLOCKING_RULES)
+            if (problem.severity is CRITICAL and problem.blocks_start)
+            or problem.code == "crontab-setting-unknown"
         )
         problems += check_other_dialects(crontab)
         problems += check_monitoring(crontab)

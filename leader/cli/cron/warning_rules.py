@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 from leader.doctor import DoctorFinding
-from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
 from leader.doctor.crontab import find_problems, to_findings
 from leader.jobs.crontab.dialects import FIELDS
 from leader.jobs.crontab.parser import ParsedCrontab
@@ -18,12 +18,12 @@ URL_ESCAPE = re.compile(r"(?:(?!\s#)[^%])*[^%\s](%(?:\d[\dA-Fa-f]|[A-F]{2}|[A-Fa
 
 
 def scheduler_warnings(crontab: ParsedCrontab) -> list[DoctorFinding]:
-    """Return the doctor's warnings, and those for a crontab from supercronic, in the order of the lines."""
+    """Return the doctor's findings except notes, and this module's warnings, in the order of the lines."""
     # A missing program is a warning of `doctor --offline`. Otherwise it is a note, to keep the exit code.
     problems = [
         problem
         for problem in find_problems(crontab)
-        if problem.severity is WARNING or problem.code == "crontab-program-missing"
+        if problem.severity is not INFO or problem.code == "crontab-program-missing"
     ]
     for entry in crontab.crontab.entries:
         problems += (*check_url_escape(entry), *check_steps(entry), *check_day_fields(entry))

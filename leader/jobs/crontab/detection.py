@@ -35,7 +35,7 @@ BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
 FIRST_WITH_SHELL = (1, 23)
 
 CRONIE_VERSION = re.compile(rb"cronie (\d+)\.(\d+)")
-FIRST_WITH_STRICT_FIELDS = (1, 6)
+FIRST_WITH_STRICT_FIELDS, FIRST_WITH_RANGE_CHECK = (1, 6), (1, 8)
 COMPILED_PATH = re.compile(rb"\0((?:/[a-z/]*bin:)+/[a-z/]*bin)\0")
 """The default PATH in cronie's binary. It depends on the version and on build options."""
 
@@ -90,8 +90,10 @@ def spool_names(root: Path, directory: str) -> tuple[str, ...]:
 
 def _cronie_dialect(binary: bytes) -> CronDialect:
     path, version = COMPILED_PATH.search(binary), CRONIE_VERSION.search(binary)
-    is_strict = version is not None and (int(version[1]), int(version[2])) >= FIRST_WITH_STRICT_FIELDS
-    return replace(CRONIE, path=path[1].decode() if path else CRONIE.path, has_strict_fields=is_strict)
+    release = (int(version[1]), int(version[2])) if version else (0, 0)
+    dialect = replace(CRONIE, path=path[1].decode()) if path else CRONIE
+    is_strict, checks_ranges = release >= FIRST_WITH_STRICT_FIELDS, release >= FIRST_WITH_RANGE_CHECK
+    return replace(dialect, has_strict_fields=is_strict, rejects_reversed_ranges=checks_ranges)
 
 
 def _debian_dialect(root: Path, binary: bytes) -> CronDialect:

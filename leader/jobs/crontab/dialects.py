@@ -1,6 +1,6 @@
 """The rules of each cron implementation, and the parsing of schedules by those rules.
 
-Sources: the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
+Sources: the code of Debian's cron 3.0pl1-162, cronie 1.7 and 1.8, and BusyBox 1.35.
 """
 
 import math
@@ -62,13 +62,14 @@ class CronDialect:
     has_strict_fields: bool = False
     """Whether fields follow the grammar of cronie 1.6 and later.
 
-    It rejects text after `*`. It accepts a reversed range, which matches nothing.
+    It rejects text after `*`. Before 1.8, it accepts a reversed range, which matches nothing.
     """
     may_run_ranges_to_sunday: bool = False
     """Whether only some builds run a range such as `sat-sun`, which is reversed because Sunday is day 0.
 
     cronie's releases from 1.6.0 to 1.7.2 read it as empty, but Fedora's 1.7.2 has a patch. Schedules omit
-    those days, since a wrong due time would be reported as missed, and could start a job late.
+    those days, since a wrong due time would be reported as missed, and could start a job late. From 1.8 on,
+    `rejects_reversed_ranges` leaves no range empty.
     """
     supports_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
