@@ -167,3 +167,30 @@ def test_second_shell_on_the_leader_neither_repeats_nor_misses_a_run(cluster):
     assert starts(cluster, "pay") == [f"02:00 {leader.name}"]
     assert len(starts(cluster, "sync")) == len(set(starts(cluster, "sync"))) == 19
     assert missed(leader, "sync") == 0
+
+
+@pytest.mark.parametrize(
+    ("lines", "alert"),
+    [
+        ("0 3 * * * root leader once dump -- dump > /srv/shop.sql\n", "can lose its output"),
+        ("TENANT=eu\n0 3 * * * root bill\nTENANT=us\n0 3 * * * root bill\n", "loses runs"),
+    ],
+    ids=["emptied file", "different variables"],
+)
+def test_line_that_would_lose_work_gets_one_alert_before_it_is_due(cluster, lines, alert):
+    """The alert ends when the line is removed."""
+    cluster.start(GUARD + lines, names=("web1", "web2"))
+    cluster.wait_until("02:02")
+    cluster.alerts.expect(f"a job in {FILE} {alert}")
+    assert len(cluster_problems(cluster.leader())) == 1
+    cluster.write_crontab(f"{GUARD}0 3 * * * root bill\n")
+    cluster.wait_until("02:06")
+    cluster.alerts.expect(f"the fault in {FILE} is gone")
+
+
+def test_jobs_that_need_each_other_are_reported_when_they_are_due(cluster):
+    """The agent's scan reads each file alone, so it does not look for cycles."""
+    lines = "0 2 * * * root LEADER_JOB=a LEADER_NEEDS=b a\n0 2 * * * root LEADER_JOB=b LEADER_NEEDS=a b\n"
+    cluster.start(GUARD + lines, names=("web1", "web2"))
+    cluster.wait_until("02:06")
+    assert {problem["job"] for problem in cluster.leader().get("/v1/problems")["problems"]} & {"a", "b"}

@@ -248,3 +248,37 @@ def test_check_and_refusals_are_json_objects_on_request(directory, arguments, co
     result = run_cron(directory, "--log", "json", *arguments)
     assert result.returncode == code
     assert [json.loads(line)["level"] for line in (result.stdout + result.stderr).splitlines()] == levels
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        ("@daily leader once dump -- true > /srv/shop.sql\n", "every node empties /srv/shop.sql"),
+        ("TENANT=eu\n@daily true\nTENANT=us\n@daily true\n", "with another TENANT"),
+        ("@daily leader run -- true\n", "no --timeout"),
+        ("@daily leader is-leader || echo standby; sync\n", "keeps no command from the followers"),
+        ("@daily sh -ec 'leader is-leader && true; sync'\n", ""),
+        ("@daily . /absent/env && true\n", "no file /absent/env"),
+        ("@daily dotenv leader is-leader && sync\n", "the prefix dotenv"),
+    ],
+)
+@pytest.mark.parametrize("with_warnings", [True, False])
+def test_crontab_that_release_0_10_accepts_starts_with_a_warning(
+    tmp_path, monkeypatch, text, warning, with_warnings
+):
+    """A container must survive an upgrade of its image. Without warnings, a complex file is checked again."""
+    monkeypatch.setenv("PATH", f"{PROGRAMS}:{os.defpath}")
+    (file := tmp_path / "crontab").write_text(text)
+    _, lines, warnings = load_checked_crontab(
+        str(file), "/run/a.sock", os.getpid(), needs_configuration=False, with_warnings=with_warnings
+    )
+    assert len(lines) == text.count("@daily")
+    assert (warning if with_warnings else "") in " ".join(warnings)
+
+
+def test_different_commands_of_one_job_are_refused_even_beside_a_different_variable(check):
+    """The milder conflict with the first line does not hide the one with the second."""
+    named = "LEADER_JOB=a"
+    text = f"0 2 * * * {named} true\n0 3 * * * {named} sync\nTENANT=us\n0 2,3 * * * {named} true\n"
+    with pytest.raises(ConfigurationError, match="another command"):
+        check(text.encode())

@@ -107,7 +107,7 @@ def test_corrected_line_resolves_finding_without_adding_others(case: Case) -> No
 
 def test_crontab_finding_severity_matches_impact() -> None:
     """A job that runs nowhere or everywhere is critical; a mere hint is informational."""
-    text = EVERY + "leader is-leader; job\n" + EVERY + "leader run -- job >>x\n@daily job\n"
+    text = EVERY + "leader is-leader; job\n" + EVERY + "flock -n x leader run -- job\n@daily job\n"
     severities = {finding.code: finding.severity for finding in check_text("stdin", text, (), HOST)}
     assert severities == {
         "crontab-guard-not-joined": FindingSeverity.CRITICAL,

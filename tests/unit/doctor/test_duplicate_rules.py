@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from leader.jobs.crontab.dialects import BUSYBOX
+from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 from tests.unit.doctor.test_crontab_pitfalls import diagnose
 
@@ -95,3 +97,52 @@ def test_copy_behind_a_sleep_conflicts_only_within_the_gap(first, second, expect
 def test_daily_lines_are_compared_by_the_time_of_their_calls(text, expected):
     """Only the later call's gap applies. SHELL=leader-once calls before the sleep."""
     assert diagnose(text, name="/etc/cron.d/a") == expected
+
+
+@pytest.mark.parametrize("command", ["job", "LEADER_JOB=a job", "leader once a -- job"])
+@pytest.mark.parametrize(("before", "between"), [("TENANT=eu\n", "TENANT=us\n"), ("", "TENANT=us\n")])
+def test_lines_that_differ_only_in_a_variable_are_critical(command, before, between):
+    """The finding names the variable, but not its value, which may be a secret."""
+    line = f"{AT_2}{command}\n"
+    findings = check_text("/etc/cron.d/a", ONCE + before + line + between + line, (), HOST)
+    (finding,) = (each for each in findings if each.code == "crontab-same-job")
+    assert (finding.severity, finding.what.split()[-1]) == ("critical", "TENANT")
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        *("MAILTO=ops", "MAILFROM=ops", "CONTENT_TYPE=text/html", "CONTENT_TRANSFER_ENCODING=8bit"),
+        *(
+            "PATH=/usr/bin",
+            "SHELL=/bin/bash",
+            "CRON_TZ=UTC",
+            "RANDOM_DELAY=0",
+            "LEADER_RETRIES=1",
+            "TENANT=eu",
+        ),
+    ],
+)
+def test_copy_of_a_line_with_another_setting_of_cron_or_leader_is_a_warning(setting):
+    """Both lines do the same work."""
+    line = f"{AT_2}leader once a -- job"
+    assert "warning same-job" in diagnose(f"TENANT=eu\n{line}\n{setting}\n{line}", name="/etc/cron.d/a")
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (AT_2 + "job", AT_3 + "job"),
+        (AT_2 + "LEADER_JOB=eu job", AT_2 + "LEADER_JOB=us job"),
+        (AT_2 + "job", "0 2 * * * www-data job"),
+    ],
+)
+def test_lines_with_different_variables_that_both_run_are_not_reported(first, second):
+    """They differ in their time, name or user."""
+    assert diagnose(f"{ONCE}TENANT=eu\n{first}\nTENANT=us\n{second}", name="/etc/cron.d/a") == ""
+
+
+def test_variable_that_cron_does_not_pass_on_makes_no_difference():
+    """BusyBox ignores it."""
+    text = f"{ONCE}{EVERY}job\nTENANT=us\n{EVERY}job"
+    assert "warning same-job" in diagnose(text, replace(HOST, cron=BUSYBOX))

@@ -172,13 +172,14 @@ def test_line_under_leader_once_is_reported_only_if_it_has_its_own_guard():
         ("> dump.log 2> dump.err", FindingSeverity.WARNING),
     ],
 )
-def test_truncated_file_is_critical_unless_it_is_a_log_and_raises_no_alert(redirects, severity):
-    """The job itself runs."""
+def test_truncated_file_is_critical_and_published_unless_it_is_a_log(redirects, severity):
+    """The run succeeds, so nothing else would report the loss."""
     line = f"leader once dump -- job {redirects}"
     (finding,) = findings_of(line)
     assert finding.severity is severity
     assert corrected(finding) == f"leader once dump -c 'job {redirects}'"
-    assert critical_problems(load_crontab("/etc/cron.d/jobs", f"{EVERY}root {line}\n", HOST, ())) == []
+    published = critical_problems(load_crontab("/etc/cron.d/jobs", f"{EVERY}root {line}\n", HOST, ()))
+    assert published == ([(1, "crontab-truncates")] if severity is FindingSeverity.CRITICAL else [])
 
 
 @pytest.mark.parametrize(

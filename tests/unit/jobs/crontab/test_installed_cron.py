@@ -142,3 +142,19 @@ def test_manual_run_gets_pam_variables_only_where_cron_uses_pam(
         (line,) = read_job_lines(file, JobStatus("report"))
         environment = cron_environment(replace(line, cron=cron), pwd.getpwnam(user))
     assert ("PROXY" in environment) == uses_pam
+
+
+@pytest.mark.parametrize(
+    ("version", "is_strict", "rejects"),
+    [
+        ("", False, False),
+        ("1.5.7", False, False),
+        ("1.7.2", True, False),
+        ("1.8.0", True, True),
+        ("2.0", True, True),
+    ],
+)
+def test_cronie_rejects_reversed_ranges_from_version_1_8(tmp_path, version, is_strict, rejects) -> None:
+    """Its fields are strict from 1.6 on."""
+    cron = detect_cron(install(tmp_path, {"usr/sbin/crond": f"\0cronie {version}\0"}))
+    assert (cron.has_strict_fields, cron.rejects_reversed_ranges) == (is_strict, rejects)
