@@ -172,8 +172,8 @@ def test_second_shell_on_the_leader_neither_repeats_nor_misses_a_run(cluster):
 @pytest.mark.parametrize(
     ("lines", "alert"),
     [
-        ("0 3 * * * root leader once dump -- dump > /srv/shop.sql\n", "can lose its output"),
-        ("TENANT=eu\n0 3 * * * root bill\nTENANT=us\n0 3 * * * root bill\n", "loses runs"),
+        ("0 3 * * * root leader once dump -- dump > /srv/shop.sql\n", "every node empties"),
+        ("TENANT=eu\n0 3 * * * root bill\nTENANT=us\n0 3 * * * root bill\n", "are one job"),
     ],
     ids=["emptied file", "different variables"],
 )
@@ -181,11 +181,12 @@ def test_line_that_would_lose_work_gets_one_alert_before_it_is_due(cluster, line
     """The alert ends when the line is removed."""
     cluster.start(GUARD + lines, names=("web1", "web2"))
     cluster.wait_until("02:02")
-    cluster.alerts.expect(f"a job in {FILE} {alert}")
+    cluster.alerts.expect(alert)
     assert len(cluster_problems(cluster.leader())) == 1
     cluster.write_crontab(f"{GUARD}0 3 * * * root bill\n")
     cluster.wait_until("02:06")
-    cluster.alerts.expect(f"the fault in {FILE} is gone")
+    cluster.alerts.expect(alert)
+    assert not cluster_problems(cluster.leader())
 
 
 def test_jobs_that_need_each_other_are_reported_when_they_are_due(cluster):

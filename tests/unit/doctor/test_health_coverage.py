@@ -63,7 +63,7 @@ ADVICE = {
     *codes(
         "host", "clock clock-source files suspended unit-disabled unit-overridden unsynchronised watchdog"
     ),
-    *codes("instance", "certificate clients clock clock-jump duplicate fork memory old persistence policy"),
+    *codes("instance", "clients clock clock-jump duplicate fork memory old persistence policy"),
     *codes("instance", "replicas slow"),
     *codes("node", "clocks unknown version"),
     # These concern the doctor's user, or files that the running agent may not have read.
