@@ -146,3 +146,16 @@ def test_variable_that_cron_does_not_pass_on_makes_no_difference():
     """BusyBox ignores it."""
     text = f"{ONCE}{EVERY}job\nTENANT=us\n{EVERY}job"
     assert "warning same-job" in diagnose(text, replace(HOST, cron=BUSYBOX))
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        (f"{AT_2}{CALL}\nTENANT=us\n{AT_2}[ -f x ] && {CALL}", "warning same-job"),
+        (f"{AT_2}{CALL}\nTENANT=us\n{AT_3}{CALL}\n0 3,2 * * * root {CALL}", "critical same-job"),
+        (f"T=a\n{AT_2}{CALL}\nT=b\n{AT_3}{CALL}\nT=a\n0 2,3 * * * root {CALL}", "critical same-job"),
+    ],
+)
+def test_different_variable_is_critical_if_any_other_line_surely_competes(text, expected):
+    """A test may keep two lines apart. A warning about one line hides no conflict with another."""
+    assert expected in diagnose(text, name="/etc/cron.d/a")
