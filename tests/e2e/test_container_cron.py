@@ -347,3 +347,16 @@ def test_second_scheduler_is_refused_and_leaves_the_copy_alone(group):
     assert until(copy.read_bytes, "the copy is back") == content
     replica.signal(signal.SIGHUP)
     until(lambda: replica.agent_log.count("guarded_lines=1") == 2, "the reloaded agent has the line")
+
+
+def test_crontab_with_faults_that_release_0_10_accepts_runs_after_a_reload(group):
+    """The faults are critical findings, but only warnings in the container's log."""
+    tenants = f"TENANT=eu\n{NEVER} true\nTENANT=us\n{NEVER} true\n"
+    replica = group.start(f"1 * * * * leader once dump -- echo rows > dump.sql\n{tenants}", 1)
+    replica.signal(signal.SIGHUP)
+    until(lambda: replica.agent_log.count("agent starts") > 1, "the agent has reloaded")
+    group.leader()
+    group.set_time(1)
+    until(lambda: group.lines("dump.sql") == ["rows"], "the job has run")
+    assert "every node empties dump.sql" in replica.output
+    assert "with another TENANT" in replica.output
