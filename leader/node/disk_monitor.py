@@ -1,9 +1,10 @@
-"""Notice when the disk of the state directory is full.
+"""Notice when the disk of the state directory is full, or refuses writes.
 
 Jobs normally write to the same file system, so they would all fail on this node. That is only likely, and all
 nodes may fill up together. So the node stays a candidate, and only cron failover prefers the others.
 """
 
+import errno
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -22,18 +23,34 @@ RECOVERY_NS = 10 * MINUTE_NS
 """A failed job often deletes its partial output. Without this delay, the node would get its leadership back,
 and fill the disk again.
 """
+WRITE_FAULTS = frozendict({errno.EROFS: "is read-only", errno.EIO: "has I/O errors"})
+"""Other errors say nothing about the disk. For example, the directory may belong to another user."""
 
 
-def describe_disk_fault(disk: os.statvfs_result) -> str:
-    """Return why an ordinary user can hardly write to a file system, such as "is read-only"; or else ""."""
-    if disk.f_flag & os.ST_RDONLY:
-        return "is read-only"
+def find_disk_fault(directory: Path) -> str:
+    """Return why jobs can hardly write to a directory's file system, such as "is read-only"; or else "".
+
+    Only a write tells. Since Linux 6.12, an ext4 that has turned read-only after an error lacks the flag
+    `ST_RDONLY`, and so does an XFS that has shut down. A new timestamp is a write that needs no free space.
+
+    Raises:
+        OSError: the directory is missing.
+    """
+    try:
+        os.utime(directory)
+    except OSError as error:
+        if error.errno in WRITE_FAULTS:
+            return WRITE_FAULTS[error.errno]
+    return describe_lack_of_space(os.statvfs(directory))
+
+
+def describe_lack_of_space(disk: os.statvfs_result) -> str:
+    """Return what an ordinary user lacks on a file system, such as "has no free inodes"; or else ""."""
     # A file system without a fixed size, or a fixed number of inodes, reports a total of zero.
     if disk.f_files and not disk.f_favail:
         return "has no free inodes"
-    total_bytes = disk.f_blocks * disk.f_frsize
-    # A small tmpfs in a container would otherwise be full even when it is empty.
-    min_free_bytes = MIN_FREE_BYTES if total_bytes > MIN_FREE_BYTES else total_bytes // 10
+    # A container's tmpfs of 17 MiB would otherwise be full with 2 MiB in use.
+    min_free_bytes = min(MIN_FREE_BYTES, disk.f_blocks * disk.f_frsize // 10)
     return "is full" if disk.f_bavail * disk.f_frsize < min_free_bytes else ""
 
 
@@ -42,7 +59,7 @@ class StateDiskMonitor:
 
     def __init__(self, directory: Path) -> None:
         self.fault = ""
-        """The last result of `describe_disk_fault`."""
+        """The last result of `find_disk_fault`."""
         self.listeners: list[Callable[[], None]] = []
         """Callbacks for each change of `fault`."""
         self._directory = directory
@@ -56,7 +73,7 @@ class StateDiskMonitor:
         """Check the disk periodically, until cancelled."""
         while True:
             with suppress(OSError):  # a deleted directory is created again shortly
-                self._record(describe_disk_fault(await run_in_thread(partial(os.statvfs, self._directory))))
+                self._record(await run_in_thread(partial(find_disk_fault, self._directory)))
             await heartbeats.sleep(CHECK_INTERVAL_NS)
 
     def _record(self, fault: str) -> None:

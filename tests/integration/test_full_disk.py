@@ -1,5 +1,6 @@
-"""A leader whose real file system fills up, loses its inodes or becomes read-only."""
+"""A leader whose real file system fills up, loses its inodes, becomes read-only or is damaged."""
 
+import errno
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,7 +14,13 @@ from tests.support.polling import until
 from tests.support.state_disk import StateDisk, start_on_own_disk
 
 pytestmark = pytest.mark.needs("root", "unshare", "nsenter", "mount")
-MOUNT = "mount -t tmpfs -o size=40m,nr_inodes=200,mode=755 tmpfs state"
+MOUNT_TMPFS = "mount -t tmpfs -o size=40m,nr_inodes=200,mode=755 tmpfs state"
+MOUNT_DAMAGED_EXT4 = (
+    "mkdir content && echo text > content/damaged && truncate -s 64M image && mkfs.ext4 -q -d content image"
+    " && debugfs -w -R 'clri damaged' image >&2 && mount -o loop,errors=remount-ro image state"
+)
+"""The file `damaged` has lost its inode. The kernel notices that when the file is first opened."""
+MOUNT_XFS = "truncate -s 400M image && mkfs.xfs -q image && mount -o loop image state"
 
 
 @pytest.fixture
@@ -42,14 +49,41 @@ def make_read_only(node: Node, _disk: StateDisk) -> None:
     subprocess.run([*enter, "mount", "--bind", "-o", "ro", node.state, node.state], check=True)
 
 
+def open_damaged_file(_node: Node, disk: StateDisk) -> None:
+    """Make ext4 meet an error. Since Linux 6.12, its flags then still say that it is writable."""
+    with pytest.raises(OSError, check=lambda error: error.errno in (errno.EUCLEAN, errno.EBADMSG)):
+        (disk.path / "damaged").read_bytes()
+
+
+def shut_down_xfs(node: Node, disk: StateDisk) -> None:
+    """Stop XFS, as it stops itself after an error."""
+    assert disk.path.is_mount(), "this would shut down the machine's own disk"
+    enter = "nsenter", "--mount", f"--target={node.process.pid}"
+    subprocess.run([*enter, "xfs_io", "-x", "-c", "shutdown", node.state], check=True)
+
+
 @pytest.mark.parametrize(
-    ("damage", "fault"),
-    [(fill, "is full"), (use_all_inodes, "has no free inodes"), (make_read_only, "is read-only")],
+    ("mount", "damage", "fault"),
+    [
+        (MOUNT_TMPFS, fill, "is full"),
+        (MOUNT_TMPFS, use_all_inodes, "has no free inodes"),
+        (MOUNT_TMPFS, make_read_only, "is read-only"),
+        pytest.param(
+            MOUNT_DAMAGED_EXT4,
+            open_damaged_file,
+            "is read-only",
+            marks=pytest.mark.needs("mkfs.ext4", "debugfs"),
+        ),
+        pytest.param(
+            MOUNT_XFS, shut_down_xfs, "has I/O errors", marks=pytest.mark.needs("mkfs.xfs", "xfs_io")
+        ),
+    ],
+    ids=["full", "no inodes", "read-only mount", "ext4 after an error", "XFS after a shutdown"],
 )
-def test_other_node_reports_the_disk_and_the_leader_can_be_paused_and_resumed(cluster, damage, fault):
+def test_other_node_reports_the_disk_and_the_leader_can_be_paused_and_resumed(cluster, mount, damage, fault):
     """The pause cannot be saved, and its command says so."""
     a, b = cluster.nodes.values()
-    with start_on_own_disk(a, MOUNT) as disk:
+    with start_on_own_disk(a, mount) as disk:
         cluster.wait_for_leader()
         b.start()
         damage(a, disk)
