@@ -220,7 +220,7 @@ subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
 places = {
     "LEADER_SOCKET": (None, "", f"{base}/one/x.sock"),
     "LEADER_RUNTIME_DIR": (None, "", f"{base}/two"),
-    "XDG_RUNTIME_DIR": (None, "", f"{base}/three"),
+    "XDG_RUNTIME_DIR": (None, "", f"{base}/three", f"{base}/unused"),
 }
 system = pathlib.Path("/run/leader")
 for there in ("nothing", "a directory", "a socket"):
@@ -236,18 +236,20 @@ for there in ("nothing", "a directory", "a socket"):
         shutil.rmtree(leases)
         if there == "nothing" and socket.startswith(str(system)):
             system.rmdir()
+        shutil.rmtree(f"{base}/unused/leader", ignore_errors=True)
         print(there, socket, done.returncode)
 """
 
 
 @pytest.mark.needs("root", "unshare")
 def test_script_resolves_same_socket_path_as_python(tmp_path: Path, script: Script) -> None:
-    """Each variable is set, empty or absent, with and without a system agent.
+    """Each variable is set, empty or absent, with and without a system agent, and one of the user.
 
     If the system directory exists but its socket is not visible, this user may lack access: Python decides.
     """
     name = ":".join(valid_fields())
-    (tmp_path / "three").mkdir()
+    (tmp_path / "three/leader").mkdir(parents=True)
+    (tmp_path / "unused").mkdir()
     command = [
         "unshare",
         "-m",
@@ -260,7 +262,7 @@ def test_script_resolves_same_socket_path_as_python(tmp_path: Path, script: Scri
     ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
     told = [line.rsplit(" ", 2) for line in done.stdout.splitlines() if len(line.split()) > 1]
-    assert len(told) == 81
+    assert len(told) == 108
     for there, socket, code in told:
         in_doubt = there == "a directory" and socket == f"{tmp_path}/three/leader/leader.sock"
         assert int(code) == (FALLBACK_EXIT_CODE if in_doubt else 0), (there, socket)
@@ -269,6 +271,7 @@ def test_script_resolves_same_socket_path_as_python(tmp_path: Path, script: Scri
         f"{tmp_path}/one/x.sock",
         f"{tmp_path}/two/leader.sock",
         f"{tmp_path}/three/leader/leader.sock",
+        f"{tmp_path}/unused/leader/leader.sock",
     }
 
 

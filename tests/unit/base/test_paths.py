@@ -50,6 +50,7 @@ def test_client_socket_ignores_systemd_runtime_directory(
     assert paths.client_socket(EVERYTHING) == "/a/s.sock"
     assert paths.client_socket(without("LEADER_SOCKET")) == "/b/leader.sock"
     rest = without("LEADER_SOCKET", "LEADER_RUNTIME_DIR") | {"XDG_RUNTIME_DIR": str(tmp_path)}
+    (tmp_path / "leader").mkdir()
     assert paths.client_socket(rest) == f"{tmp_path}/leader/leader.sock"
     assert paths.client_socket({}) == f"{tmp_path}/leader.sock"
     (tmp_path / "leader.sock").touch()
@@ -70,6 +71,27 @@ def test_client_socket_ignores_another_users_runtime_directory(
     assert paths.client_socket(environ).startswith(f"{tmp_path}/link/")
     os.lchown(tmp_path / foreign, NOBODY, NOBODY)
     assert paths.client_socket(environ) == f"{tmp_path}/leader.sock"
+
+
+@pytest.mark.parametrize(
+    ("directories", "expected"),
+    [
+        ([], "user/leader"),
+        (["system"], "system"),
+        (["user/leader"], "user/leader"),
+        (["system", "user/leader"], "user/leader"),
+    ],
+)
+def test_client_without_a_socket_waits_for_the_system_agent_if_only_that_has_a_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, directories: list[str], expected: str
+) -> None:
+    """The system's agent is restarting, and PAM has given a cron job `XDG_RUNTIME_DIR`."""
+    monkeypatch.setattr(paths, "SYSTEM_RUNTIME_DIR", f"{tmp_path}/system")
+    for name in ("user", *directories):
+        (tmp_path / name).mkdir()
+    assert (
+        paths.client_socket({"XDG_RUNTIME_DIR": f"{tmp_path}/user"}) == f"{tmp_path}/{expected}/leader.sock"
+    )
 
 
 def test_client_socket_ignores_a_missing_runtime_directory(
