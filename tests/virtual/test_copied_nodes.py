@@ -219,3 +219,41 @@ def test_restored_backup_runs_the_jobs(cluster, name):
     cluster.wait(seconds=30)
     b.power_off()
     assert starts_within(cluster, 2) == [name] * 2
+
+
+def bake_paused_image(machine):
+    """Return an image of a drained machine, which resumes afterwards."""
+    machine.output_of("leader pause --drain")
+    image = bake_image(machine)
+    machine.resume()
+    return image
+
+
+def test_copy_of_a_drained_node_runs_the_jobs_once_its_source_is_gone(cluster):
+    """It drops the inherited pause for good, but has the lowest priority."""
+    (a,) = start_on_external_servers(cluster, "a")
+    copy = launch(cluster, "x", bake_paused_image(a))
+    cluster.wait(seconds=20)
+    copy.restart_agent()
+    assert copy.get("/v1/elections/default")["priority"] == 1
+    a.shut_down()
+    assert starts_within(cluster, 1) == ["x"]
+
+
+def test_later_pause_of_a_copy_survives_a_restart(cluster):
+    """The node still counts as a copy then."""
+    (a,) = start_on_external_servers(cluster, "a", crontab="")
+    copy = launch(cluster, "x", bake_paused_image(a))
+    copy.output_of("leader pause")
+    a.shut_down()
+    copy.restart_agent()
+    cluster.wait(seconds=30)
+    assert not copy.leads()
+
+
+def test_paused_image_stays_paused_in_another_cluster(cluster):
+    """It would lead there at once, and run the copied crontab beside its source."""
+    (a,) = start_on_external_servers(cluster, "a", crontab="")
+    clone = launch(cluster, "x", bake_paused_image(a), renamed(cluster))
+    cluster.wait(seconds=30)
+    assert not clone.leads()
