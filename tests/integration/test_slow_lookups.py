@@ -38,6 +38,7 @@ log_output = true
 users = ["nobody"]
 """
 GUARD = "/v1/elections/default/guard"
+LINE_STARTED = "/v1/jobs/default/line-started"
 Send = Callable[..., socket.socket]
 
 
@@ -120,8 +121,9 @@ def test_hung_lookups_delay_only_the_post_requests_of_other_users(
     # The operator deletes another job's output, or there would be none left to deny to the guest.
     run_job(node, "other", 1, b"output")
     posts = [path.replace("default/delete-output", "other/delete-output") for path in posts]
-    # The routes of an `is-leader` line check the user only if the body is valid.
-    bodies = {path: {"nonce": "call"} if path.endswith(("/line", "/line-started")) else {} for path in posts}
+    posts.remove(LINE_STARTED)
+    # The route of an `is-leader` line checks the user only if the body is valid.
+    bodies = {path: {"nonce": "call"} if path.endswith("/line") else {} for path in posts}
     users = GUEST, JOB_USER, OPERATOR
     waiting = {(uid, path): send(uid, "POST", path, **bodies[path]) for uid in users for path in posts}
     for path in reads:
@@ -137,6 +139,12 @@ def test_hung_lookups_delay_only_the_post_requests_of_other_users(
     assert {statuses[GUEST, path] for path in posts} == {403}
     assert statuses[JOB_USER, "/v1/jobs/default/claim"] == statuses[OPERATOR, "/v1/resume"] == 200
     assert statuses[JOB_USER, "/v1/resume"] == 403
+
+
+def test_confirmation_of_a_lines_start_waits_for_no_lookup(send: Send) -> None:
+    """Its caller hangs up after a second. The nonce decides, and no run was granted to this one."""
+    for uid in (GUEST, JOB_USER, OPERATOR):
+        assert status(send(uid, "POST", LINE_STARTED, nonce="call")) == 403
 
 
 def test_root_waits_for_no_lookup_on_any_post_route(node: Node, send: Send, tmp_path: Path) -> None:
