@@ -114,3 +114,17 @@ def test_server_replacement_succeeds_after_refused_and_aborted_attempts(cluster)
     web1.output_of(f"leader quorum {move} --forget web2")
     assert len(web1.get("/v1/status")["instances"]) == 1
     cluster.wait_for(web1.leads)
+
+
+@pytest.mark.parametrize("end", ["power_off", "shut_down"])
+def test_forgotten_node_is_not_listed_after_the_change(cluster, end):
+    """A mistyped name, which no agent knows, does not fail the change."""
+    cluster.start(names=TWO_NODES)
+    web1, web2 = cluster.machines
+    getattr(web2, end)()
+    cluster.wait(seconds=25)
+    assert "web2" in web1.run("leader status").output
+    urls = " ".join(server.url for server in cluster.servers[1:4])
+    web1.output_of(f"leader quorum --set {urls} --forget web2 --forget typo")
+    cluster.wait(seconds=10)
+    assert "stopped" not in web1.run("leader status").output
