@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.command_copy import is_link_or_copy, render_copy
 from tests.e2e.shells import SCRIPT, SHELLS
 from tests.support.processes import run
 
@@ -75,3 +76,24 @@ def test_python_launcher_without_a_statement_is_refused(
         variables = {"LEADER_SOCKET": str(tmp_path / "absent")}
         result = run(["sh", str(script), *arguments], variables)
         assert (result.code, "reinstall leader" in result.stderr) == (code, True), start[:size]
+
+
+@pytest.mark.parametrize(
+    ("command", "arguments", "code"), [("leader", ["is-leader"], 3), ("leader-once", ["-c", "true"], 75)]
+)
+def test_installed_copy_runs_the_environment_and_fails_once_that_is_empty(
+    tmp_path: Path, command: str, arguments: list[str], code: int
+) -> None:
+    """A later upgrade on a full disk empties both scripts of the environment."""
+    script, launcher, copy = tmp_path / command, tmp_path / f"{command}-python", tmp_path / "copy"
+    script.write_bytes(SCRIPT.with_name(command).read_bytes())
+    launcher.write_text(f"#!{sys.executable}\nimport sys\nprint(*sys.argv[1:])\n")
+    launcher.chmod(0o755)
+    copy.write_text(render_copy(script))
+    assert (is_link_or_copy(copy, script), is_link_or_copy(copy, launcher)) == (True, False)
+    variables = {"LEADER_SOCKET": str(tmp_path / "absent")}
+    assert run(["sh", str(copy), *arguments], variables).output.split() == arguments
+    script.write_text("")
+    launcher.write_text("")
+    result = run(["sh", str(copy), *arguments], variables)
+    assert (result.code, "reinstall leader" in result.stderr) == (code, True)

@@ -156,6 +156,7 @@ def test_private_environment_is_refused_with_a_command_that_works(node):
         ("mv /bin/kill /run", "mv /run/kill /bin", "install procps"),
         ("mount --bind -o ro /etc/cron.d /etc/cron.d", "umount /etc/cron.d", "is read-only"),
         ("sed -i 1s,/opt/leader,/usr, /opt/leader/bin/leader-once-python", ":", "does not run the Python"),
+        (": > /opt/leader/bin/leader-once", ":", "leader-once is missing or truncated"),
         ("rm -r /opt/leader/share", ":", "no environment of its own"),
     ],
 )
@@ -219,6 +220,13 @@ def test_repetition_refreshes_its_own_files_and_keeps_and_names_the_others(node)
     assert node.do(f"readlink {masked}") == "/dev/null"
     assert re.findall(r"Kept (\S+),", node.do(f"sed -i '$d' {UNIT}; {INSTALL_SERVICE}")) == [masked]
     assert node.do(f"tail -n 1 {UNIT}") == "# newer"
+
+
+@pytest.mark.parametrize("before", [":", "ln -s /opt/leader/bin/leader /opt/leader/bin/leader-once /usr/bin"])
+def test_installed_commands_never_exit_0_after_an_upgrade_has_emptied_the_environment(node, before):
+    """They are copies, which also replace the links of earlier releases."""
+    node.do(f"{before}; {INSTALL_SERVICE}; truncate -s 0 /opt/leader/bin/leader*")
+    assert (node.run("leader is-leader").code, node.run("leader-once -c true").code) == (3, 75)
 
 
 def test_interrupted_installation_is_completed_by_repeating_it(node):

@@ -63,7 +63,7 @@ def plan_installation() -> InstallationPlan:
     for file in list_system_files(environment):
         if _may_replace(file, record):
             files.append(file)
-        elif file.is_link:  # keeping it would make the units and cron run an unchecked program
+        elif file.script:  # keeping it would make the units and cron run an unchecked program
             raise Refused(f"{file.path} exists, but does not belong to {environment}: remove or rename it")
         else:
             kept.append(file.path)
@@ -91,7 +91,7 @@ def _check_machine() -> None:
 
 
 def _may_replace(file: SystemFile, record: dict[str, str]) -> bool:
-    if file.is_link and os.path.realpath(file.path) == os.path.realpath(file.content):
+    if file.script and os.path.realpath(file.path) == os.path.realpath(file.script):
         return file.path.is_symlink()  # it may lead there through another link, such as pipx's
     return read_checksum(file.path) in (None, file.checksum) or is_unchanged(file.path, record)
 
@@ -162,26 +162,22 @@ def _compile_bytecode() -> None:
 def _sync_file_systems(*paths: Path) -> None:
     """Flush the file systems of these paths to disk, before cron and systemd depend on their files.
 
-    pip and uv sync nothing, so a power cut within half a minute can leave the command `leader` empty. A shell
-    runs an empty file with exit code 0, and `leader is-leader && JOB` would start the job on a follower.
+    pip and uv sync nothing, so a power cut within half a minute can leave their files empty.
     `os.sync` would also wait for unrelated mounts, such as that of a dead NFS server.
     """
     _run("the installation cannot be flushed to disk", "sync", "-f", *map(str, paths))
 
 
 def _write(file: SystemFile) -> None:
-    """Replace a file or link atomically, since cron or a guard may use it at any moment."""
+    """Replace a file atomically, since cron or a guard may use it at any moment."""
     file.path.parent.mkdir(parents=True, exist_ok=True)
     # cron and systemd ignore a name that begins with a dot.
     temporary = file.path.with_name(f".{file.path.name}{TEMPORARY_SUFFIX}")
     temporary.unlink(missing_ok=True)  # left by a killed process
-    if file.is_link:
-        temporary.symlink_to(file.content)
-    else:
-        with temporary.open("x", encoding="utf-8") as stream:
-            stream.write(file.content)
-            stream.flush()
-            os.fchmod(stream.fileno(), file.mode)
-            os.fsync(stream)
+    with temporary.open("x", encoding="utf-8") as stream:
+        stream.write(file.content)
+        stream.flush()
+        os.fchmod(stream.fileno(), file.mode)
+        os.fsync(stream)
     temporary.replace(file.path)
     sync_directory(file.path.parent)

@@ -16,6 +16,7 @@ def test_files_name_the_environment_and_hide_the_shadow_files_unless_selinux_for
     """No path of the package is left."""
     (tmp_path / "share").mkdir()
     (tmp_path / "share/leader").symlink_to(PROJECT / "packaging")
+    (tmp_path / "bin").symlink_to(PROJECT / "packaging/bin")
     monkeypatch.setattr(system_files, "SELINUX_STATE", tmp_path if has_selinux else tmp_path / "missing")
     texts = {file.path.name: file.content for file in list_system_files(tmp_path)}
     assert not [name for name, text in texts.items() if "/usr/lib/leader" in text]

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.command_copy import render_copy
 from leader.doctor.crontab import critical_problems
 from leader.jobs.crontab.file_access import CalledCommand, UserCredentials
 from leader.jobs.crontab.scanner import CrontabScanner
@@ -19,6 +20,7 @@ from leader.jobs.inventory.command_monitor import MAX_COMMANDS, CommandMonitor
 from leader.jobs.inventory.scan_client import scan
 from leader.model.inventory import SOCKET_DENIED, CrontabScanSettings
 from leader.model.schedule import UTC
+from tests.e2e.shells import SCRIPT
 from tests.support.inventories import CrontabTree
 from tests.unit.jobs.crontab.test_scanner import HOST, JOBS, SPOOL
 
@@ -34,7 +36,7 @@ def home(monkeypatch):
         home = Path(name)
         for file in (*FILES, PACKAGE_FILE):
             (home / file).parent.mkdir(parents=True, exist_ok=True)
-            (home / file).touch()
+            (home / file).write_text(SCRIPT.read_text())
         (home / "bin").mkdir()
         (home / "bin/leader").symlink_to(home / FILES[0])
         for path in (home, *home.rglob("*")):
@@ -94,6 +96,39 @@ def test_closed_installation_does_not_matter_to_a_line_that_calls_another(home):
     shutil.copy(home / FILES[0], home / "bin/leader")
     (home / "env").chmod(0o700)
     assert not watching(home, STRANGER).check()
+
+
+def test_closed_installation_matters_to_a_line_that_calls_its_installed_copy(home):
+    """The copy of another installation needs none of its files."""
+    (home / "bin/leader").unlink()
+    (home / "bin/leader").touch(0o755)
+    (home / "bin/leader").chmod(0o755)
+    copy = render_copy(home / FILES[0])
+    (home / "env").chmod(0o700)
+    for text, is_missing in ((copy, True), (copy.replace("/env/", "/other/"), False)):
+        (home / "bin/leader").write_text(text)
+        assert bool(watching(home, STRANGER).check()) == is_missing
+
+
+@pytest.mark.parametrize("name", [*FILES, "sbin/leader"])
+@pytest.mark.parametrize(("text", "is_missing"), [("", True), ("#!/bin/sh\n", True), ("#!/bin/sh\n{", False)])
+def test_empty_program_makes_the_command_missing(home, name, text, is_missing):
+    """A shell would run it with exit code 0. The file in `sbin` comes first in the line's PATH."""
+    (home / "sbin").mkdir()
+    (home / name).write_text(text)
+    (home / name).chmod(0o755)
+    assert bool(watching(home, ROOT).check()) == is_missing
+
+
+def test_empty_file_that_the_shell_does_not_run_is_harmless(home):
+    """One is not executable, as after a stray `> leader`. The other comes later in the PATH."""
+    (home / "sbin").mkdir()
+    (home / "sbin/leader").touch(0o644)
+    monitor = watching(home, ROOT)
+    assert not monitor.check()
+    (home / "sbin/leader").chmod(0o755)
+    monitor.watch([CalledCommand((f"{home}/bin/leader", f"{home}/sbin/leader"), ROOT)])
+    assert not monitor.check()
 
 
 def test_file_with_an_access_control_list_is_not_denied(home):
