@@ -1,5 +1,6 @@
 """Refused reloads, and `leader quorum` run on each node. `integration/test_quorum_command.py` has `--ssh`."""
 
+import re
 import signal
 from dataclasses import replace
 
@@ -123,8 +124,9 @@ def test_forgotten_node_is_not_listed_after_the_change(cluster, end):
     web1, web2 = cluster.machines
     getattr(web2, end)()
     cluster.wait(seconds=25)
-    assert "web2" in web1.run("leader status").output
+    row = re.compile(r"^web2 ", re.MULTILINE)
+    assert row.search(web1.terminal_output("leader status"))
     urls = " ".join(server.url for server in cluster.servers[1:4])
     web1.output_of(f"leader quorum --set {urls} --forget web2 --forget typo")
     cluster.wait(seconds=10)
-    assert "stopped" not in web1.run("leader status").output
+    assert not row.search(web1.terminal_output("leader status"))
