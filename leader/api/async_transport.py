@@ -6,11 +6,13 @@ import socket
 from typing import Self
 
 from leader.api.guard import (
+    BLOCK_QUERY,
     MAX_GREETING_BYTES,
     STOP_EVENT,
     HandoverGuardGreeting,
     build_guard_request,
     guard_error,
+    leave_guard,
     parse_greeting,
 )
 from leader.api.transport import encode_request, open_socket, parse_complete_response, unreachable_error
@@ -112,12 +114,9 @@ class AsyncHandoverGuard:
                 raise AgentUnreachable("the agent closed the connection: see its log")
             self._received += chunk
 
-    def leave(self) -> None:
+    def leave(self, *, is_finished: bool) -> None:
         """Notify the agent that the work has ended. The socket stays open, as tasks may be waiting on it."""
-        try:
-            self._socket.shutdown(socket.SHUT_RDWR)
-        except OSError:
-            return  # the agent is gone
+        leave_guard(self._socket, is_finished=is_finished)
 
     def close(self) -> None:
         """Close the socket. The caller must ensure that no task is still waiting to read from it."""
@@ -162,7 +161,7 @@ async def _exchange(sock: socket.socket, data: bytes, max_bytes: int | None) -> 
 
 async def _read_greeting(sock: socket.socket, election: str) -> tuple[HandoverGuardGreeting, bytes]:
     loop = asyncio.get_running_loop()
-    await loop.sock_sendall(sock, build_guard_request(election))
+    await loop.sock_sendall(sock, build_guard_request(election, BLOCK_QUERY))
     received = b""
     while not (greeting := parse_greeting(received)):
         chunk = await loop.sock_recv(sock, MAX_GREETING_BYTES)

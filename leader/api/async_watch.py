@@ -7,6 +7,7 @@ from typing import Self
 
 from leader.api.async_transport import AsyncHandoverGuard
 from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
+from leader.api.once import is_normal_end
 from leader.api.transport import LeadershipResponse
 from leader.api.watch import FAILED, AgentLeadershipPoller, HeldLeadership, LeadershipQuery, lost_error
 from leader.base.clock import now_ns
@@ -64,7 +65,7 @@ class LeadershipLossCancelScope:
         if os.getpid() != self._owner_pid:
             return  # a forked child is leaving the block, but the work continues in its parent
         is_late = now_ns() >= self._policy.until_ns
-        self._leave()
+        self._leave(error)
         if self.leading.lost.is_set():
             is_ours = self._task.uncancel() <= self._cancelling
             if kind is None or (kind is asyncio.CancelledError and is_ours):
@@ -72,11 +73,11 @@ class LeadershipLossCancelScope:
         elif kind is None and is_late and not await self._poller.confirm_term():
             raise lost_error(self.leading)
 
-    def _leave(self) -> None:
+    def _leave(self, error: BaseException | None) -> None:
         """Notify the agent that the `async with` block has ended, and cancel the monitoring task."""
         self._has_left = True
         if self._guard is not None:
-            self._guard.leave()
+            self._guard.leave(is_finished=is_normal_end(error) and not self.leading.lost.is_set())
         self._monitor_task.cancel()
 
     # These methods run in the monitoring task.

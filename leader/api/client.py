@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Any
 
 from leader.api.claims import JobInvocation, run_blocking, sleep_blocking
-from leader.api.guard import HandoverGuardConnection
+from leader.api.guard import BLOCK_QUERY, HandoverGuardConnection
 from leader.api.once import (
     DEFAULT_GAP_S,
     ClaimedTick,
@@ -254,7 +254,9 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         return send_request(self.socket_path, path, deadline_ns, body)
 
     async def _open_guard(self, election: str, deadline_ns: int) -> HandoverGuardConnection:
-        return HandoverGuardConnection(self.socket_path, election, deadline_ns, open_socket=open_socket)
+        return HandoverGuardConnection(
+            self.socket_path, election, deadline_ns, query=BLOCK_QUERY, open_socket=open_socket
+        )
 
     async def _sleep(self, delay_s: float) -> None:
         await sleep_blocking(delay_s)

@@ -9,7 +9,7 @@ import socket
 from collections.abc import Callable
 
 from leader.base.sanitize import printable
-from leader.errors import AgentUnreachable, describe_error
+from leader.errors import AgentUnreachable, describe_error, suppress
 from leader.fastpath import build_request, connect, parse_response, quote, remaining_timeout_s
 
 MAX_GREETING_BYTES = 65_536
@@ -17,6 +17,8 @@ STOP_EVENT = b'"ends"'
 """Marks the event that tells guards to stop their work."""
 DRAIN_EVENT = b'"event": "drain"'
 """Marks the event that asks for a stop while the node keeps leading. A guard must have requested it."""
+BLOCK_QUERY = "?block"
+"""Marks the requests of `run_while_leader`, so that the agent can report a block that has crashed."""
 
 
 class HandoverGuardGreeting:
@@ -75,6 +77,14 @@ def parse_greeting(received: bytes) -> tuple[HandoverGuardGreeting, bytes] | Non
 def guard_error(path: str, error: Exception) -> AgentUnreachable:
     """Build the error for a failure to register a job with the agent at the socket `path`."""
     return AgentUnreachable(f"the agent at {path} accepts no job ({printable(str(error))}): see its log")
+
+
+def leave_guard(sock: socket.socket, *, is_finished: bool) -> None:
+    """Shut a guard's socket down. A library block counts as crashed unless it has reported `is_finished`."""
+    with suppress(OSError):  # the agent is gone
+        if is_finished:
+            sock.send(b"\n", socket.MSG_NOSIGNAL)
+        sock.shutdown(socket.SHUT_RDWR)
 
 
 class HandoverGuardConnection:
@@ -153,12 +163,9 @@ class HandoverGuardConnection:
         """Whether `must_end` has read the agent's request to stop at the job's own pace."""
         return DRAIN_EVENT in self._received
 
-    def leave(self) -> None:
+    def leave(self, *, is_finished: bool = False) -> None:
         """Signal to the agent that the job has ended, and wake any thread that polls the descriptor."""
-        try:
-            self._socket.shutdown(socket.SHUT_RDWR)
-        except OSError:
-            return  # the agent is gone
+        leave_guard(self._socket, is_finished=is_finished)
 
     def close(self) -> None:
         """Close the socket."""

@@ -144,6 +144,11 @@ def classify_exit(error: BaseException | None) -> tuple[str, int]:
             return "failed", 1
 
 
+def is_normal_end(error: BaseException | None) -> bool:
+    """Return whether a `with` block has returned, or has called `sys.exit(0)`."""
+    return classify_exit(error) == ("done", 0)
+
+
 class JobRunReporter:
     """Context manager that reports a job run (a `once` block) and its result to the agent.
 

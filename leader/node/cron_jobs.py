@@ -13,8 +13,9 @@ from leader.base.plurals import list_names
 from leader.base.sanitize import printable
 from leader.election.rules.events import Instant
 from leader.jobs.crontab.daemon import TICK_NS, CronDaemonMonitor, CronJobProcess, running_cron_jobs
+from leader.jobs.crontab.dialects import REBOOT
 from leader.jobs.crontab.guarded_lines import SHELLS
-from leader.model.node_cron import CronDaemonObservation
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot
 
 MAX_JOB_AGE_MS = 24 * HOUR_MS
 """An older process is taken for a daemon, as in `leader is-leader && flock -n LOCK worker`."""
@@ -32,6 +33,7 @@ class CronJobSearch:
 
     jobs: tuple[CronJobProcess, ...] = ()
     warning: str = ""
+    is_proc_hidden: bool = False
 
 
 def find_cron_jobs(caller_pid: int, led_until: Instant) -> CronJobSearch:
@@ -41,7 +43,7 @@ def find_cron_jobs(caller_pid: int, led_until: Instant) -> CronJobSearch:
     """
     running = running_cron_jobs(except_pid=caller_pid)
     if running is None:
-        return CronJobSearch(warning=HIDDEN_PROC_WARNING)
+        return CronJobSearch(warning=HIDDEN_PROC_WARNING, is_proc_hidden=True)
     cron = CronDaemonMonitor()
     cron.is_running()
     found = [job for job in running if job.started_ns <= led_until]
@@ -50,6 +52,11 @@ def find_cron_jobs(caller_pid: int, led_until: Instant) -> CronJobSearch:
         f"the drain has not waited for what started with cron or over a day ago: {describe_jobs(daemons)}"
     )
     return CronJobSearch(tuple(job for job in found if job not in daemons), warning if daemons else "")
+
+
+def has_asking_line(node: NodeCronSnapshot) -> bool:
+    """Return whether a protected, scheduled line only asks, so that only /proc can show its running job."""
+    return any(not line.claims_runs and line.schedule.text != REBOOT for line in node.lines())
 
 
 def _is_daemon(job: CronJobProcess, cron: CronDaemonObservation | None) -> bool:

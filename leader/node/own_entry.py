@@ -16,6 +16,7 @@ from leader.election.leadership_status import claim_rejection
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant, LeadershipEndCause
 from leader.election.rules.quorum import lower_median
+from leader.election.shutdown import HandoverBlockingJobs
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.membership.entry import (
     NodeRegistryEntry,
@@ -43,6 +44,8 @@ ENTRY_CACHE_NS = 20 * MILLISECOND_NS
 
 MIN_VITALS_INTERVAL_S = 60
 CLOCK_JITTER_MS = 100
+MAX_BLOCKS = 8
+"""Any user can open a block in every election, and that must not overfill the entry."""
 
 
 def stable_seconds(offset_ms: int, previous_s: int | None) -> int:
@@ -115,6 +118,7 @@ class NodeRegistryEntryBuilder:
     successor_waiter: SuccessorWaiter
     features: PublishedFeatureState
     records: SharedRecordStore
+    guards: HandoverBlockingJobs
     is_draining: Callable[[], bool]
     current_pause: Callable[[], NodePause | None]
     _started_ms: int = field(default_factory=clock.wall_ms)
@@ -179,6 +183,8 @@ class NodeRegistryEntryBuilder:
             source=self.origin.source,
             has_namesake=self.namesakes.has_namesake,
             hosted_server=digest_hosted_server(self.features.hosted_servers),
+            crashed_blocks=tuple(self.guards.crashed_blocks()[:MAX_BLOCKS]),
+            waiting_blocks=tuple(self.guards.waiting_blocks(now)[:MAX_BLOCKS]),
             features=published_features(
                 self.features.failed(),
                 has_receivers=bool(self.config.jobs.on_trouble) and can_send,

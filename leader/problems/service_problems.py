@@ -1,4 +1,4 @@
-"""The problem of a service that does not run on its leader, and the event of one that has moved."""
+"""The problem of a service or library block that is down on its leader, and the event of a moved service."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -46,6 +46,18 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
             detail=detail,
             own_remedy=remedy,
         )
+
+
+def crashed_block_problems(state: ClusterState) -> Iterator[Problem]:
+    """Yield a problem if a `run_while_leader` block has crashed on its leader, while a copy waits elsewhere.
+
+    Without a waiting copy, it may have been a single command, whose caller has seen it fail.
+    """
+    for entry in state.view.elections:
+        waiting = {*state.conditions_of(node).waiting_blocks for node in state.alive if node != entry.leader}
+        if entry.election in waiting and entry.election in state.conditions_of(entry.leader).crashed_blocks:
+            fault = f"a program runs nowhere: its run_while_leader block has crashed on {entry.leader}"
+            yield Problem(ProblemKind.BLOCK_CRASHED, fault, election=entry.election, node=entry.leader)
 
 
 def service_moves(state: ClusterState) -> list[Problem]:

@@ -3,6 +3,7 @@
 import pytest
 
 from leader.base.durations import MINUTE_NS
+from leader.node import cron_jobs
 from tests.virtual.agent_views import TWO_NODES
 from tests.virtual.job_helpers import recent
 from tests.virtual.service_helpers import MINUTELY, begin_long_job, start, states
@@ -349,3 +350,25 @@ def test_drain_warns_if_the_successor_lacks_a_service(cluster, command, is_missi
     cluster.wait(seconds=10)
     warning = f"warning: {successor} does not report the service worker as ready"
     assert (warning in leader.output_of(command)) is is_missing
+
+
+@pytest.mark.parametrize(
+    ("guard", "is_proc_hidden", "code"),
+    [
+        ("sleep 1; leader is-leader", True, 1),
+        ("leader is-leader", True, 0),
+        ("sleep 1; leader is-leader", False, 0),
+    ],
+)
+def test_drain_fails_only_if_it_cannot_see_the_job_of_a_line_that_asks(
+    cluster, monkeypatch, guard, is_proc_hidden, code
+):
+    """The node is paused in any case."""
+    cluster.start(f"30 * * * * root {guard} && sync\n", TWO_NODES)
+    if is_proc_hidden:
+        monkeypatch.setattr(cron_jobs, "running_cron_jobs", lambda **_: None)
+    leader = cluster.leader()
+    drain = leader.run("leader pause --drain")
+    assert (drain.result, "/proc hides" in drain.output) == (code, is_proc_hidden)
+    assert "this node is paused" in drain.output
+    assert cluster.leader() is not leader

@@ -253,6 +253,13 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.NODE_TWIN: condition(has_namesake=True),
     ProblemKind.OLD_VERSION: seen(replace, unsupported_nodes={"b"}),
     ProblemKind.NO_SPARE: seen(replace, **STOPPED_SPARE),
+    ProblemKind.BLOCK_CRASHED: seen(
+        replace,
+        conditions={
+            "a": NodeConditions(crashed_blocks=("default",)),
+            "b": NodeConditions(waiting_blocks=("default",)),
+        },
+    ),
     ProblemKind.SERVICE_DOWN: fail_service_on("a"),
     ProblemKind.SERVICE_MOVED: fail_service_on("b"),
 }

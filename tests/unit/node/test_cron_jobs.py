@@ -8,9 +8,12 @@ import pytest
 from leader.base import clock
 from leader.base.durations import HOUR_MS, MILLISECOND_NS
 from leader.jobs.crontab.daemon import TICK_NS, CronJobProcess
-from leader.model.node_cron import CronDaemonObservation
+from leader.jobs.history.status_builder import ClusterCrontabLines
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot
+from leader.model.schedule import Schedule
 from leader.node import cron_jobs
-from leader.node.cron_jobs import CronJobSearch, describe_jobs, find_cron_jobs, still_running
+from leader.node.cron_jobs import CronJobSearch, describe_jobs, find_cron_jobs, has_asking_line, still_running
 
 DUE_MS = 100 * HOUR_MS
 NOW_NS = (DUE_MS + HOUR_MS // 2) * MILLISECOND_NS
@@ -80,3 +83,23 @@ def test_description_has_the_program_but_no_arguments_or_control_characters():
     assert describe_jobs([shell]) == "cron job child (user deploy, pid 71)"
     assert describe_jobs([program]) == "cron job backup (user deploy, pid 70)"
     assert describe_jobs([replace(program, name="a\x1b[2J\n")]).isprintable()
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_asking"),
+    [
+        ({}, True),
+        ({"schedule": Schedule("0~59 * * * *", minutes=0)}, True),
+        ({"may_claim": False}, True),
+        ({"may_claim": False, "file": "/var/spool/cron/crontabs/guest"}, False),
+        ({"schedule": Schedule("@reboot", minutes=0)}, False),
+        ({"is_claiming": True}, False),
+        ({"guard": CronGuardCommand.ONCE}, False),
+    ],
+)
+def test_drain_and_disable_fail_only_for_a_protected_scheduled_line_that_asks(changes, is_asking):
+    """Otherwise a guest's crontab could stop root's scripts."""
+    line = GuardedCrontabLine("sync", guard=CronGuardCommand.IS_LEADER, file="/etc/cron.d/app")
+    node = NodeCronSnapshot("a", inventory=CrontabInventory((replace(line, **changes),)))
+    (view,) = ClusterCrontabLines([node]).views(line.job_key, DUE_MS)
+    assert (has_asking_line(node), view.ignores_disable) == (is_asking, is_asking)
