@@ -3,7 +3,8 @@
 import pytest
 
 from leader.base.durations import MINUTE_NS
-from leader.node import cron_jobs
+from leader.node import operator_commands
+from leader.node.cron_jobs import HIDDEN_PROC_WARNING, CronJobSearch
 from tests.virtual.agent_views import TWO_NODES
 from tests.virtual.job_helpers import recent
 from tests.virtual.service_helpers import MINUTELY, begin_long_job, start, states
@@ -366,7 +367,8 @@ def test_drain_fails_only_if_it_cannot_see_the_job_of_a_line_that_asks(
     """The node is paused in any case."""
     cluster.start(f"30 * * * * root {guard} && sync\n", TWO_NODES)
     if is_proc_hidden:
-        monkeypatch.setattr(cron_jobs, "running_cron_jobs", lambda **_: None)
+        search = CronJobSearch(warning=HIDDEN_PROC_WARNING, is_proc_hidden=True)
+        monkeypatch.setattr(operator_commands, "find_cron_jobs", lambda *_: search)
     leader = cluster.leader()
     drain = leader.run("leader pause --drain")
     assert (drain.result, "/proc hides" in drain.output) == (code, is_proc_hidden)

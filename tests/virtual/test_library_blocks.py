@@ -1,12 +1,13 @@
 """A `run_while_leader` block that crashes on the leader raises an alert, if a copy waits on another node."""
 
+import asyncio
 import contextlib
 
 import pytest
 
-from leader import Client, LeadershipLost
+from leader import AsyncClient, LeadershipLost
 from tests.virtual.agent_views import TWO_NODES
-from tests.virtual.harness.process import Process, sleep
+from tests.virtual.harness.process import Process
 
 ALARM, RECOVERY = "a program runs nowhere", "no run_while_leader block is known to be down"
 
@@ -14,19 +15,14 @@ ALARM, RECOVERY = "a program runs nowhere", "no run_while_leader block is known 
 def start_program(machine, work_s: float = 3600, error: BaseException | None = None, **options) -> Process:
     """Start a program whose block works for a while, and then raises `error` or returns."""
 
-    def program() -> None:
-        with (
-            contextlib.suppress(OSError, SystemExit, LeadershipLost),
-            Client().run_while_leader(**options) as lead,
-        ):
-            for _ in range(int(work_s)):
-                if lead.lost.is_set():
-                    return
-                sleep(1)
-            if error:
-                raise error
+    async def program() -> None:
+        with contextlib.suppress(OSError, SystemExit, LeadershipLost):
+            async with AsyncClient().run_while_leader(**options):
+                await asyncio.sleep(work_s)
+                if error:
+                    raise error
 
-    return Process(machine, program, machine.environment)
+    return Process(machine, lambda: asyncio.run(program()), machine.environment)
 
 
 @pytest.fixture

@@ -53,8 +53,8 @@ class LeaseClock:
         """Advance after each leadership response, so that a timeout cannot expire before the first one."""
         query = client._query_leadership
 
-        async def query_and_advance(election: str, deadline_ns: int) -> LeadershipResponse:
-            response = await query(election, deadline_ns)
+        async def query_and_advance(election: str, deadline_ns: int, *rest: str) -> LeadershipResponse:
+            response = await query(election, deadline_ns, *rest)
             self.advance(seconds)
             return response
 
@@ -65,4 +65,4 @@ def extend_query_timeouts(client: SyncAsyncClientBase) -> None:
     """Give a long timeout also to the leadership query at the end of a late block, which has a fixed one."""
     query = client._query_leadership
     extension_ns = int(WAIT_TIMEOUT_S * NS_PER_S)
-    client._query_leadership = lambda election, deadline_ns: query(election, deadline_ns + extension_ns)
+    client._query_leadership = lambda name, until_ns, *rest: query(name, until_ns + extension_ns, *rest)

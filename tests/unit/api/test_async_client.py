@@ -254,9 +254,9 @@ class AgentRestartingClient(AsyncClient):
         self._stack = stack
         self._late_clock = late_clock
 
-    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
+    async def _query_leadership(self, election: str, deadline_ns: int, query: str = "") -> LeadershipResponse:
         if not self.agent_is_down:
-            return await super()._query_leadership(election, deadline_ns)
+            return await super()._query_leadership(election, deadline_ns, query)
         self.agent_is_down = False
         await self._stack.enter_async_context(serving(self.path, long_lease_source()))
         if self._late_clock:  # the response arrives just as the query's timeout expires

@@ -1,7 +1,7 @@
 """`Client.run_while_leader`: timely notification of a lost leadership, and a clean exit."""
 
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -41,6 +41,29 @@ def test_leader_block_exposes_term_and_advancing_deadline(path: Path, clock: Lea
             until(lambda: lead.deadline > deadline, "the deadline moves on")
             assert not lead.lost.is_set()
         until(lambda: served.guards() == 0, "the agent knows that the work has ended")
+
+
+@pytest.mark.parametrize(
+    ("error", "is_lost", "is_finished"),
+    [
+        (None, False, True),
+        (SystemExit(0), False, True),
+        (SystemExit(1), False, False),
+        (OSError(), False, False),
+        (None, True, False),
+    ],
+)
+def test_block_reports_only_a_normal_end(path: Path, error, is_lost, is_finished) -> None:
+    """The agent takes any other end for a crash."""
+    with thread(path, long_lease_source()) as served:
+        with suppress(SystemExit, OSError, LeadershipLost), Client(path).run_while_leader() as lead:
+            if is_lost:
+                served.notify_guards(MUST_END)
+                assert lead.lost.wait(WAIT_TIMEOUT_S)
+            if error:
+                raise error
+        until(lambda: served.guards() == 0, "the guard is closed")
+        assert served.source.unfinished_blocks == (set() if is_finished else {"default"})
 
 
 def test_block_does_not_start_if_only_its_grace_period_is_left(path: Path) -> None:
@@ -113,9 +136,9 @@ class AgentRestartingClient(Client):
         self._stack = stack
         self._late_clock = late_clock
 
-    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
+    async def _query_leadership(self, election: str, deadline_ns: int, query: str = "") -> LeadershipResponse:
         if not self.agent_is_down:
-            return await super()._query_leadership(election, deadline_ns)
+            return await super()._query_leadership(election, deadline_ns, query)
         self.agent_is_down = False
         self._stack.enter_context(thread(self.path, long_lease_source()))
         if self._late_clock:  # the response arrives just as the query's timeout expires

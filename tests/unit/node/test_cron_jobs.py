@@ -65,7 +65,8 @@ def test_daemon_is_named_but_not_awaited(processes, delay_ms, is_daemon):
 def test_hidden_proc_causes_a_warning(monkeypatch):
     """The drain cannot tell whether a job runs."""
     monkeypatch.setattr(cron_jobs, "running_cron_jobs", lambda **_: None)
-    assert "/proc hides" in find_cron_jobs(0, NOW_NS).warning
+    search = find_cron_jobs(0, NOW_NS)
+    assert ("/proc hides" in search.warning, search.is_proc_hidden) == (True, True)
 
 
 def test_job_is_awaited_after_an_exec_but_not_after_its_pid_is_reused(processes):

@@ -5,11 +5,13 @@ from dataclasses import replace
 import pytest
 
 from leader.display.services import service_lines
+from leader.model.cluster_state import NodeConditions
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, service_statuses
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import AlertResolution, Problem
 from leader.problems.service_problems import (
     BLOCKERS,
+    crashed_block_problems,
     find_service_resolution,
     service_moves,
     service_problems,
@@ -26,6 +28,30 @@ DOWN = Problem(ProblemKind.SERVICE_DOWN, "", election="default", node="a", subje
 def state_with(**reports):
     """Return the state of a cluster that node a leads. Each node has a tuple of reports."""
     return replace(AlertCluster([]).state("a"), services=service_statuses(reports, {"default": "a"}))
+
+
+@pytest.mark.parametrize(
+    ("crashed", "waiting", "election", "alive", "is_problem"),
+    [
+        ("a", "b", "default", "abc", True),
+        pytest.param("c", "b", "default", "abc", False, id="crash on a follower"),
+        pytest.param("a", "a", "default", "abc", False, id="wait on the leader"),
+        pytest.param("a", "b", "reports", "abc", False, id="wait in another election"),
+        pytest.param("a", "b", "default", "ac", False, id="wait on a dead node"),
+    ],
+)
+def test_crashed_block_is_a_problem_only_on_the_leader_and_with_a_waiting_copy(
+    crashed, waiting, election, alive, is_problem
+):
+    """Node a leads."""
+    conditions = {
+        node: NodeConditions(
+            crashed_blocks=("default",) * (node == crashed), waiting_blocks=(election,) * (node == waiting)
+        )
+        for node in "abc"
+    }
+    state = replace(state_with(), conditions=conditions, alive=set(alive))
+    assert bool(list(crashed_block_problems(state))) == is_problem
 
 
 def test_each_blocker_has_a_message():
