@@ -10,7 +10,7 @@ from leader.errors import AgentUnreachable
 from leader.guards import crontab_shell, once
 from tests.unit.guards.scripted_guard import NO_RESPONSE, START_MS, Attempt, response, scripted_guard
 
-CALL_FIELDS = "nonce", "election", "tick_ms", "called_at_ns"
+CALL_FIELDS = "nonce", "election", "tick_ms", "called_at_ns", "command"
 DEFAULT_FIELDS = {
     "gap_ms": 45_000,
     "settings": {},
@@ -49,6 +49,16 @@ def test_options_select_the_claims_action_and_fields(guard, options, action, fie
     sent_action, body = guard.agent.requests[0]
     sent_fields = {name: value for name, value in body.items() if name not in CALL_FIELDS}
     assert (sent_action, sent_fields) == (action, DEFAULT_FIELDS | fields)
+
+
+@pytest.mark.parametrize(
+    ("options", "has_digest"),
+    [("", True), ("--gap=45s", False), ("--skipped-exit=0", False), ("--late=1000", False)],
+)
+def test_claim_has_the_commands_digest_unless_a_skip_is_expected(guard, options, has_digest):
+    """Without it, the agent cannot report another command."""
+    guard.run(*options.split())
+    assert ("command" in guard.agent.requests[0][1]) == has_digest
 
 
 @pytest.mark.parametrize("tick", ["1000", "9" * 15])
