@@ -48,7 +48,7 @@ def recovered(problem, **fields):
 def test_alert_keeps_its_description_of_a_run_that_may_have_lost_details(cluster, changes, is_rewritten):
     """The cause of a miss may have been repaired since, or the job's line removed."""
     cluster.tables.put(Alert(FAILED, START_MS))
-    cluster.machines["a"].engine._raise_alert(replace(FAILED, fault="new", **changes), cluster.now_ms)
+    cluster.machines["a"].engine._raise_alert(cluster.state("a"), replace(FAILED, fault="new", **changes), 0)
     assert (cluster.tables.find(FAILED).problem.fault == "new") is is_rewritten
 
 
@@ -57,7 +57,7 @@ def test_alert_about_undelivered_alerts_is_rewritten_only_to_reopen_it(cluster, 
     """Its message changes at every check."""
     problem = Problem("undelivered", "for 5m")
     cluster.tables.put(recovered(problem) if is_resolved else Alert(problem, START_MS))
-    cluster.machines["a"].engine._raise_alert(replace(problem, fault="for 6m"), cluster.now_ms)
+    cluster.machines["a"].engine._raise_alert(cluster.state("a"), replace(problem, fault="for 6m"), 0)
     assert cluster.tables.find(problem).problem.fault == ("for 6m" if is_resolved else "for 5m")
 
 
