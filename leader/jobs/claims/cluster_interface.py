@@ -5,6 +5,7 @@ from typing import Protocol
 
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion
 from leader.election.rules.events import Instant
+from leader.model.runs import JobKey
 
 
 class ClaimClusterView(Protocol):
@@ -37,6 +38,9 @@ class ClaimClusterView(Protocol):
 
     def is_run_of_namesake(self, nonce: str) -> bool:
         """Return whether a run under this node's name belongs to another agent with the same name."""
+
+    def has_run_from_former_line(self, key: JobKey, tick_ms: int) -> bool:
+        """Return whether the leader runs a call's job from a line that this node has already replaced."""
 
     def was_left_to_former_cluster(self, tick_ms: int) -> bool:
         """Return whether this node has moved, and its former cluster may have started the run of a call."""

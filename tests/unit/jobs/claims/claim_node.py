@@ -121,6 +121,7 @@ class FakeCluster:
     registrations: dict[str, int] = field(default_factory=dict)
     namesake_runs: Sequence[str] = ()
     has_moved: bool = False
+    has_former_line: bool = False
 
     def holder(self, _election: str) -> LeaseHolder | None:
         return HOLDER if self.leads else None
@@ -144,6 +145,9 @@ class FakeCluster:
 
     def is_run_of_namesake(self, nonce: str) -> bool:
         return nonce in self.namesake_runs
+
+    def has_run_from_former_line(self, _key, _tick_ms: int) -> bool:
+        return self.has_former_line
 
     def was_left_to_former_cluster(self, _tick_ms: int) -> bool:
         return self.has_moved

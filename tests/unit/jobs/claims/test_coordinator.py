@@ -94,6 +94,7 @@ LEADING_CLUSTER = SimpleNamespace(
     alive=lambda: frozenset("a"),
     recently_seen=lambda: frozenset("a"),
     is_run_of_namesake=lambda _nonce: False,
+    has_run_from_former_line=lambda _key, _tick_ms: False,
     was_left_to_former_cluster=lambda _tick_ms: False,
 )
 

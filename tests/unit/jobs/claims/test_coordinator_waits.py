@@ -188,6 +188,25 @@ async def test_waiting_call_is_dropped_if_the_clock_steps_by_its_gap(node, virtu
     assert (await decision, node.misses) == (expected, [])
 
 
+@pytest.mark.parametrize(
+    ("at_call", "at_end", "by_hand", "expected"),
+    [
+        (True, False, False, "taken"),
+        (False, True, False, "taken"),
+        (False, False, False, "missed"),
+        (True, True, True, "missed"),
+    ],
+)
+async def test_unclaimed_call_is_taken_if_the_leader_has_the_former_line(
+    node, at_call, at_end, by_hand, expected
+):
+    """The miss is still checked. No line has made the call of a user at a terminal."""
+    node.cluster.leads, node.cluster.has_former_line = False, at_call
+    decision = await node.begin(by_hand=by_hand)
+    node.cluster.has_former_line = at_end
+    assert (await decision, bool(node.misses)) == (expected, not by_hand)
+
+
 async def test_call_that_was_left_to_the_former_cluster_is_taken(node):
     """Nothing is claimed on the new servers, and their disable does not make it a skip."""
     node.disable_job()

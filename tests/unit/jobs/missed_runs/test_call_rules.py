@@ -6,13 +6,19 @@ import pytest
 
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.steps import run_at_once
-from leader.jobs.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
+from leader.jobs.missed_runs.call_rules import (
+    UnconfirmedMiss,
+    check_crontabs,
+    check_history,
+    has_run_from_former_line,
+    is_confirmed,
+)
 from leader.jobs.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
-from leader.model.node_cron import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus, UnguardedPeriod
 from leader.model.runs import RunRecord, RunState
 from leader.model.schedule import TimeZone
 from leader.problems.problem_rules import find_problems
@@ -249,3 +255,44 @@ def test_personal_line_is_missed_only_if_the_leader_has_it(
     miss = miss_at(START_MS)
     miss = replace(miss, run=replace(miss.run, nonce=f"{LINE_NONCE_PREFIX}1"), in_crontab=in_crontab)
     assert bool(check_crontabs(miss, nodes)) == is_missed
+
+
+CONVERTED = GuardedCrontabLine("report")
+FORMER = GuardedCrontabLine("daily", guard=CronGuardCommand.IS_LEADER, file="other", is_claiming=True)
+
+
+def node_with(name: str, lines, changed_ms: int = START_MS) -> NodeCronSnapshot:
+    """Build the snapshot of a node with these lines."""
+    return NodeCronSnapshot(name, NodeCronStatus("digest", changed_ms), CrontabInventory(tuple(lines)))
+
+
+@pytest.mark.parametrize(
+    ("own_lines", "leader_lines", "has_run"),
+    [
+        pytest.param([CONVERTED], [FORMER], True, id="other name"),
+        pytest.param([CONVERTED], [replace(FORMER, job="report", is_claiming=False)], True, id="only asks"),
+        pytest.param([CONVERTED], [replace(FORMER, job="report")], False, id="claims the same name"),
+        pytest.param([CONVERTED, FORMER], [FORMER], False, id="new job beside another"),
+        pytest.param([CONVERTED], [replace(FORMER, user="app")], False, id="other user"),
+        pytest.param([CONVERTED], [replace(FORMER, schedule=NIGHT.schedule())], False, id="other schedule"),
+        pytest.param([], [FORMER], False, id="call without a line"),
+    ],
+)
+def test_former_line_has_the_user_and_schedule_and_is_gone_from_this_node(own_lines, leader_lines, has_run):
+    """It may be in another file."""
+    own, leader = node_with("b", own_lines), node_with("a", leader_lines)
+    assert has_run_from_former_line(CONVERTED.job_key, START_MS + MINUTE_MS, own, leader) is has_run
+
+
+def test_former_line_no_longer_counts_once_the_run_is_reported_as_missed():
+    """The crontabs have then differed for too long to be in a deploy."""
+    own, leader = node_with("b", [CONVERTED]), node_with("a", [FORMER])
+    assert not has_run_from_former_line(CONVERTED.job_key, START_MS + DRIFT_PERIOD_MS, own, leader)
+
+
+def test_line_without_its_guard_on_the_leader_is_a_former_line():
+    """The deploy that adds the guard has reached only the follower."""
+    leader = replace(
+        node_with("a", []), unguarded_periods={CONVERTED.job_key: UnguardedPeriod(START_MS, None)}
+    )
+    assert has_run_from_former_line(CONVERTED.job_key, START_MS, node_with("b", [CONVERTED]), leader)
