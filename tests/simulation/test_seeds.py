@@ -90,3 +90,10 @@ def test_simulation_is_deterministic_and_long_enough(name: str, min_leases: int)
     assert first.log == second.log
     assert first.counts == second.counts
     assert first.leases >= min_leases
+
+
+def test_second_start_is_allowed_while_lost_requests_delay_the_rewrite() -> None:
+    """The only server loses a start, and the network loses both requests that would have restored it."""
+    outcome = RUNNERS["ticks"].run_seed(7668)
+    assert not outcome.broken, outcome.what
+    assert outcome.counts["a second start that cannot be prevented"]
