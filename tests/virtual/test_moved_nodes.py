@@ -91,6 +91,35 @@ def test_run_starts_on_the_new_side_if_the_last_former_node_ends_just_before_its
     assert cluster.job("pay").minutes == each_minute_from(56, 4)
 
 
+@pytest.mark.parametrize("options", ["", "--catch-up 6h"])
+@pytest.mark.parametrize("is_called", [True, False], ids=["called", "not called"])
+def test_run_that_the_last_former_node_leaves_unstarted_is_reported_and_not_started(
+    cluster, is_called, options
+):
+    """It has started `pay` in that minute, so `mail` may have run there under another name."""
+    mail = f"0 2 * * * root leader once mail {options} -- mail\n"
+    start_on_external_servers(cluster, "a", "b", crontab=CRONTAB + mail, launcher=bool(options))
+    cluster.job("pay").duration_s = 0.2
+    cluster.wait_until("01:58:30")
+    old, (moved,) = cluster.leader(), cluster.followers()
+    move(moved, on_other_database(cluster))
+    old.write_crontab(CRONTAB)
+    cluster.wait_until("01:59:58")
+    if not is_called:
+        moved.cron.refused_users.add("root")
+    cluster.wait_until("02:00:02")
+    old.shut_down()
+    moved.cron.refused_users.clear()
+    cluster.wait_until("02:01:30")
+    assert ("missed" in moved.run("leader job runs mail").output) is is_called
+    cluster.wait_until("02:05:30")
+    (alert,) = cluster.alerts.expect("mail was missed")
+    assert "will not start late" in alert.summary
+    moved.resume()
+    cluster.wait_until("02:08:30")
+    assert (cluster.job("mail").minutes, cluster.job("pay").minutes) == ([], each_minute_from(56, 13))
+
+
 def test_crash_of_the_last_former_node_just_after_a_start_repeats_no_run(cluster):
     """Its last heartbeat was before the due time."""
     start_on_external_servers(cluster, "a", "b")

@@ -5,6 +5,7 @@ from typing import Protocol
 
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion
 from leader.election.rules.events import Instant
+from leader.model.former_runs import FormerRuns
 from leader.model.runs import JobKey
 
 
@@ -41,6 +42,9 @@ class ClaimClusterView(Protocol):
 
     def has_run_from_former_line(self, key: JobKey, tick_ms: int) -> bool:
         """Return whether the leader runs a call's job from a line that this node has already replaced."""
+
+    def former_runs(self) -> FormerRuns:
+        """Return what is known about the last minute of this node's former cluster, if it has moved."""
 
     def was_left_to_former_cluster(self, tick_ms: int) -> bool:
         """Return whether this node has moved, and its former cluster may have started the run of a call."""

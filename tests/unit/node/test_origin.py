@@ -12,6 +12,8 @@ from leader.base.durations import SECOND_NS
 from leader.config.load import from_document
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import encode
+from leader.model.former_runs import FormerRuns
+from leader.model.runs import RunRecord, RunState
 from leader.node import former_cluster, origin_monitor
 from leader.node.former_cluster import RivalTracker, former_server
 from leader.node.origin import FILE, Origin, update_origin
@@ -30,6 +32,21 @@ def config(node="a", cluster="prod", **quorum):
 
 
 SAVED = update_origin(None, config())
+
+
+def run_at(tick_ms: int, **changes) -> RunRecord:
+    """Return a finished run of `pay` in the former cluster."""
+    return replace(RunRecord("pay", "run", RunState.DONE, "b", "default", 1, tick_ms), **changes)
+
+
+async def read_former_runs(monkeypatch, replies, minute_ms: int) -> FormerRuns:
+    """Read a minute from three former servers, of which some reply with these runs."""
+
+    async def request_all(_config, _request):
+        return dict(enumerate(replies))
+
+    monkeypatch.setattr(former_cluster, "request_all", request_all)
+    return await former_cluster.read_former_runs(SAVED.cluster, config(), minute_ms)
 
 
 @pytest.mark.parametrize(
@@ -193,13 +210,48 @@ async def test_only_a_majority_with_older_runs_proves_that_the_former_cluster_st
     monkeypatch, last_calls_ms, is_proven
 ):
     """A server that does not answer is left out, and 0 stands for one without runs."""
+    replies = [[run_at(tick_ms)] if tick_ms else [] for tick_ms in last_calls_ms]
+    runs = await read_former_runs(monkeypatch, replies, 1000)
+    assert runs.may_have_started_any is not is_proven
 
-    async def request_all(_config, _request):
-        return dict(enumerate(last_calls_ms))
 
-    monkeypatch.setattr(former_cluster, "request_all", request_all)
-    cluster = replace(SAVED.cluster, urls=tuple(f"redis://r{number}:6379/0" for number in (1, 2, 3)))
-    assert await former_cluster.has_no_run_since(cluster, config(), 1000) is is_proven
+@pytest.mark.parametrize(
+    ("run", "servers", "call_ms", "is_lost"),
+    [
+        pytest.param(run_at(1), 2, 0, True, id="earlier run"),
+        pytest.param(run_at(1), 2, 59_999, True, id="end of the minute"),
+        pytest.param(run_at(WALL_MS, job="other"), 2, 0, True, id="run of another job"),
+        pytest.param(run_at(WALL_MS - 5001), 2, 0, True, id="run before the spread of calls"),
+        pytest.param(run_at(WALL_MS - 5000), 2, 0, False, id="early call of the same run"),
+        pytest.param(run_at(1, state=RunState.RUNNING), 2, 0, False, id="earlier run is active"),
+        pytest.param(run_at(1, duration_ms=WALL_MS - 1), 2, 0, False, id="earlier run was active"),
+        pytest.param(run_at(1), 1, 0, False, id="no majority"),
+        pytest.param(run_at(1), 2, -1, False, id="earlier minute"),
+        pytest.param(run_at(1), 2, 60_000, False, id="later minute"),
+    ],
+)
+async def test_run_is_lost_only_if_a_former_majority_lacks_it(monkeypatch, run, servers, call_ms, is_lost):
+    """An active run may have made the former cluster skip it."""
+    runs = await read_former_runs(monkeypatch, [[run]] * servers, WALL_MS)
+    assert runs.lacks(("pay", "default"), WALL_MS + call_ms) is is_lost
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "has_lost_tls"),
+    [
+        (["rediss://r1"], ["redis://r1"], True),
+        (["rediss://r1"], ["rediss://r1", "rediss://r2", "redis://r3"], True),
+        (["redis://127.0.0.1"], ["redis://r1"], True),
+        (["rediss://r1"], ["rediss://r2"], False),
+        (["rediss://r1"], ["redis://127.0.0.1"], False),
+        (["redis://r1"], ["redis://r2"], False),
+    ],
+)
+async def test_first_server_without_tls_is_noticed_at_the_start(tmp_path, old, new, has_lost_tls):
+    """Whoever stores output beside such a server has already accepted that."""
+    (tmp_path / FILE).write_text(encode_json(update_origin(None, config(instances=old))))
+    monitor = origin_monitor.OriginMonitor(config(instances=new), tmp_path, {}, None, None)
+    assert monitor.has_lost_tls is has_lost_tls
 
 
 @pytest.mark.parametrize(
@@ -219,10 +271,10 @@ async def test_minute_stays_open_only_with_proof_or_while_this_node_cannot_lead(
 ):
     """A leader whose rival has just returned must give the minute up at once."""
 
-    async def has_no_run_since(_former, _config, since_ms):
-        return "proof" in facts and since_ms == WALL_MS
+    async def read_runs(_former, _config, minute_ms):
+        return FormerRuns(minute_ms, may_have_started_any="proof" not in facts or minute_ms != WALL_MS)
 
-    monkeypatch.setattr(origin_monitor, "has_no_run_since", has_no_run_since)
+    monkeypatch.setattr(origin_monitor, "read_former_runs", read_runs)
     (tmp_path / FILE).write_text(encode_json(SAVED))
     with offline_agent(tmp_path) as agent:
         monitor, until_ms = agent._origin, WALL_MS + round(active_until_s * 1000)

@@ -23,6 +23,7 @@ from leader.jobs.claims.runs import (
 from leader.jobs.claims.tick_claim import JobClaimRequest
 from leader.jobs.history.records import record_key
 from leader.jobs.history.store import JobHistoryStore
+from leader.model.former_runs import FormerRuns
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
@@ -121,6 +122,7 @@ class FakeCluster:
     registrations: dict[str, int] = field(default_factory=dict)
     namesake_runs: Sequence[str] = ()
     has_moved: bool = False
+    last_minute: FormerRuns = field(default_factory=FormerRuns)
     has_former_line: bool = False
 
     def holder(self, _election: str) -> LeaseHolder | None:
@@ -148,6 +150,9 @@ class FakeCluster:
 
     def has_run_from_former_line(self, _key, _tick_ms: int) -> bool:
         return self.has_former_line
+
+    def former_runs(self) -> FormerRuns:
+        return self.last_minute
 
     def was_left_to_former_cluster(self, _tick_ms: int) -> bool:
         return self.has_moved

@@ -6,6 +6,7 @@ from itertools import permutations
 import pytest
 
 from leader.base import clock
+from leader.base.codec import encode_json
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.jobs.history.records import (
     MAX_DELETED_RUN_IDS,
@@ -15,11 +16,13 @@ from leader.jobs.history.records import (
 )
 from leader.model.job_history import JobHistoryEntry
 from leader.model.output_deletions import OutputDeletion
+from leader.node.origin import FILE, ClusterAddress, Origin
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
 from tests.unit.agent.offline_agent import offline_agent
 
 KEY = "backup", "default"
+OLD_SERVERS = ClusterAddress("prod", ("rediss://old",), 9000)
 
 
 def output_record(started_ms: int, data: bytes) -> SharedRecord:
@@ -65,3 +68,19 @@ def test_deletion_with_the_longest_run_ids_fits_into_its_record():
     deletion = OutputDeletion(clock.MAX_WALL_MS, ("x" * MAX_NAME_LENGTH,) * MAX_DELETED_RUN_IDS)
     table.put("backup:*", deletion)
     assert OUTPUT_DELETION_SCHEMA.decode(json.loads(table.records["backup:*"].text)) == deletion
+
+
+@pytest.mark.parametrize(("has_lost_tls", "data"), [(True, b""), (False, b"secret")])
+async def test_saved_output_of_any_node_is_deleted_if_a_server_has_lost_tls(
+    tmp_path, monkeypatch, has_lost_tls, data
+):
+    """That happens when the records are loaded, and so before the first sync."""
+    monkeypatch.setattr(
+        ClusterAddress, "is_encrypted", property(lambda it: has_lost_tls and it == OLD_SERVERS)
+    )
+    (tmp_path / FILE).write_text(encode_json(Origin("a", OLD_SERVERS)))
+    with offline_agent(tmp_path) as agent:
+        agent.records.on_message(next(iter(agent.workers)), " ".join(SECRET))
+        for listener in agent.records.load_listeners:
+            listener()
+        assert OUTPUT_SCHEMA.decode(json.loads(agent.records._find(SECRET.path).text)).data == data
