@@ -6,5 +6,5 @@ MAX_WORDS = 1800
 
 
 def test_changelog_stays_within_its_word_limit() -> None:
-    """Each version says what it added and what its user must still do. Fixed bugs belong in commits."""
+    """The newest version says what has changed, and each older one only what its user must still do."""
     assert len((PROJECT / "CHANGELOG.md").read_text().split()) <= MAX_WORDS
