@@ -9,6 +9,7 @@ from leader.base import clock
 from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS, SECOND_NS
 from leader.jobs.catch_up.owed_line_recorder import EDIT_DETECTION_NS, OwedLineRecorder
 from leader.jobs.catch_up.owed_lines import OwedLines, fingerprint
+from leader.model.former_runs import FormerRuns
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.schedule import Schedule
@@ -25,10 +26,12 @@ class Node(InMemoryRecords):
         super().__init__()
         self.term, self.inventory, self.syncs = 0, None, []
         self.entries, self.unsupported, self.live = {}, set(), set()
+        self.former_runs = FormerRuns()
         cluster = SimpleNamespace(
             leading_term=lambda _election: self.term,
             unsupported_nodes=lambda: self.unsupported,
             alive=lambda: self.live,
+            former_runs=lambda: self.former_runs,
         )
         self.recorder = OwedLineRecorder(
             ["default"],
@@ -80,6 +83,14 @@ async def test_leader_dates_a_new_line_and_keeps_the_age_of_a_known_one(node):
     node.receive(1, BACKUP)
     node.lead(2, BACKUP, REPORT)
     assert (node.owed(MINUTE_MS - 1), node.owed()) == (["backup"], ["backup", "report"])
+
+
+async def test_no_run_of_a_former_clusters_last_minute_is_owed(node):
+    """Its last leader may have started the job from another line."""
+    node.receive(1, BACKUP)
+    node.former_runs = FormerRuns(clock.wall_ms())
+    node.recorder.update()
+    assert (node.owed(0), node.owed()) == ([], ["backup"])
 
 
 async def test_follower_records_nothing(node):
