@@ -15,6 +15,8 @@ GOOD_NEWS = re.compile(
     r"|has recovered|has run again|has succeeded since|by an operator|after all"
     r"|is no longer|has ended its slow run"
 )
+KILLED_RUN = re.compile(r" was (interrupted|stopped) .*, and has (succeeded since|run again)")
+"""The first word about such a run is an alarm, even if its job works again."""
 
 
 def misleading_summaries(notifications: Sequence[Notification]) -> Iterator[str]:
@@ -25,6 +27,7 @@ def misleading_summaries(notifications: Sequence[Notification]) -> Iterator[str]
         if not summary.startswith(PREFIX) or len(summary) > MAX_CHARS or DETAIL.search(summary):
             yield f"not the cluster's name and a short consequence: {summary}"
         is_recovery = all(map(GOOD_NEWS.search, notification.text.splitlines()))
+        is_recovery &= not KILLED_RUN.search(notification.text)
         if is_recovery != summary.startswith(f"{PREFIX}resolved: "):
             yield f"its beginning contradicts its text: {summary}"
     # Only the problems that a node sends about itself have a reporter.
