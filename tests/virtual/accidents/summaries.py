@@ -15,7 +15,9 @@ GOOD_NEWS = re.compile(
     r"|has recovered|has run again|has succeeded since|by an operator|after all"
     r"|is no longer|has ended its slow run"
 )
-KILLED_RUN = re.compile(r" was (interrupted|stopped) .*, and has (succeeded since|run again)")
+KILLED_RUN = re.compile(
+    r" (was interrupted|was stopped|exceeded its) .*, and has (succeeded since|run again)"
+)
 """The first word about such a run is an alarm, even if its job works again."""
 
 
