@@ -19,6 +19,12 @@ from leader.election.rules.quorum import lower_median
 from leader.election.shutdown import HandoverBlockingJobs
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.membership.entry import (
+    CONFIG_REFUSED,
+    EXITING,
+    HOSTS_SERVER,
+    PAUSED_INDEFINITELY,
+    QUORUM_CHANGE,
+    SYNC_FAILING,
     NodeRegistryEntry,
     PublishedLeadershipEndCause,
     digest_hosted_server,
@@ -189,12 +195,14 @@ class NodeRegistryEntryBuilder:
                 self.features.failed(),
                 has_receivers=bool(self.config.jobs.on_trouble) and can_send,
                 rejection=claim_rejection(self.electors.values(), now),
-                is_changing_quorum=self.config.quorum.previous is not None,
-                is_config_refused=self.features.is_config_refused,
-                hosts_server=bool(self.features.hosted_servers),
-                is_sync_failing=is_sync_failing,
-                is_paused_indefinitely=pause is not None and pause.until_ms is None and not is_exiting,
-                is_exiting=is_exiting,
+                marks={
+                    QUORUM_CHANGE: self.config.quorum.previous is not None,
+                    CONFIG_REFUSED: self.features.is_config_refused,
+                    HOSTS_SERVER: bool(self.features.hosted_servers),
+                    SYNC_FAILING: is_sync_failing,
+                    PAUSED_INDEFINITELY: pause is not None and pause.until_ms is None and not is_exiting,
+                    EXITING: is_exiting,
+                },
             ),
         )
 

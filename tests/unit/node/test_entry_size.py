@@ -11,7 +11,13 @@ from leader.config.model import Config
 from leader.election.rules.events import LeadershipEndCause
 from leader.errors import ConfigurationError
 from leader.membership.entry import (
+    CONFIG_REFUSED,
+    EXITING,
+    HOSTS_SERVER,
     MAX_REASON_CHARS,
+    PAUSED_INDEFINITELY,
+    QUORUM_CHANGE,
+    SYNC_FAILING,
     NodeRegistryEntry,
     PublishedLeadershipEndCause,
     decode,
@@ -79,12 +85,10 @@ def largest_entry(config: Config) -> NodeRegistryEntry:
         features=published_features(
             (),
             has_receivers=True,
-            is_changing_quorum=True,
-            is_config_refused=True,
-            hosts_server=True,
-            is_sync_failing=True,
-            is_paused_indefinitely=True,
-            is_exiting=True,
+            marks=dict.fromkeys(
+                (QUORUM_CHANGE, CONFIG_REFUSED, HOSTS_SERVER, SYNC_FAILING, PAUSED_INDEFINITELY, EXITING),
+                True,
+            ),
         ),
         services=(),
         alert_kinds=ALERTED_KINDS,
