@@ -220,15 +220,5 @@ def _process_names() -> set[str]:
 
 def has_process_name(name: str, process_names: Iterable[str]) -> bool:
     """Return whether `name` is in `process_names`, whose long entries the kernel may have truncated."""
-    return any(
-        name == candidate
-        or (
-            name[:MAX_PROCESS_NAME_LENGTH] == candidate[:MAX_PROCESS_NAME_LENGTH]
-            and _is_truncated(name, candidate)
-        )
-        for candidate in process_names
-    )
-
-
-def _is_truncated(*names: str) -> bool:
-    return min(map(len, names)) == MAX_PROCESS_NAME_LENGTH
+    truncated = name[:MAX_PROCESS_NAME_LENGTH]
+    return any(each in (name, truncated) or each[:MAX_PROCESS_NAME_LENGTH] == name for each in process_names)
