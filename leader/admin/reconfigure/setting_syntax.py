@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.config.keys import COMMANDS, SECTIONS, ConfigKeyDoc
+from leader.config.table import BOOLEANS
 from leader.errors import UsageError
 
 type KeyPath = Sequence[str]
@@ -41,7 +42,6 @@ KEYS = {f"{section.name}.{key.name}".lstrip("."): key for section in SECTIONS fo
 QUORUM_OPTIONS = {"quorum.instances": "--set ADDRESS…", "quorum.lease": "--lease DURATION"}
 """The keys that `leader quorum` changes, with its option for each."""
 
-BOOLEANS = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 SHELL_OPERATORS = frozenset({"|", "||", "&", "&&", ";", "<", ">", ">>", "2>&1", ">/dev/null", "2>/dev/null"})
 _TOML_ARRAY_START = re.compile(r"""\[(\s*\]|["']|\s*\n)""")
 """Does not match a command that begins with the shell's `[ … ]` test."""
