@@ -6,6 +6,7 @@ are therefore recreated. Existing connections stay open.
 
 import socket
 import stat
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,7 +25,6 @@ from leader.http_server.binding import (
 )
 from leader.http_server.peers import has_peer_credentials, is_private_socket
 
-WORLD_WRITABLE = 0o002
 PRIVATE_SOCKET_MODE = 0o600
 
 
@@ -53,23 +53,15 @@ def apply_permissions(path: Path, api: ApiConfig, gid: int | None) -> None:
 
 def warn_if_inaccessible(path: Path, api: ApiConfig, gid: int) -> None:
     """Warn if the configured group cannot use the API socket because another group owns the socket."""
-    if api.socket_mode & WORLD_WRITABLE or _group_of(path) in {None, gid}:
-        return
-    log.warning(
-        "the socket %s stays closed to the group %s, which the agent's user is not in: make it a member, or "
-        "set SupplementaryGroups=%s in its unit",
-        path,
-        api.group,
-        api.group,
-    )
-
-
-def _group_of(path: Path) -> int | None:
-    """Return the file's group id, or None if the file is missing, which is logged elsewhere."""
-    try:
-        return path.stat().st_gid
-    except OSError:
-        return None
+    with suppress(OSError):  # the file is missing, which is logged elsewhere
+        if not api.socket_mode & stat.S_IWOTH and path.stat().st_gid != gid:
+            log.warning(
+                "the socket %s stays closed to the group %s, which the agent's user is not in: "
+                "make it a member, or set SupplementaryGroups=%s in its unit",
+                path,
+                api.group,
+                api.group,
+            )
 
 
 RUNTIME_MODE = STATE_MODE = 0o755
