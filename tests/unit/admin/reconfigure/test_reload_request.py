@@ -52,7 +52,7 @@ def test_sighup_reaches_only_a_process_of_the_sockets_user(
         listening.bind(str(path))
         listening.listen()
         peer = PeerCredentials(pid=process.pid, uid=uid, gid=0, groups=frozenset())
-        monkeypatch.setattr(local_agent, "read_peer_credentials", lambda _connection: peer)
+        monkeypatch.setattr("leader.http_server.peers.read_peer_credentials", lambda _connection: peer)
         try:
             local_agent.reload_agent()
         except Refused:
