@@ -196,13 +196,11 @@ def _listen(directory: Path) -> socket.socket:
 
 
 def _read_urls(connection: socket.socket, directory: Path) -> list[str]:
-    received = b""
     try:
-        while not received.endswith(b"\n"):
-            chunk = connection.recv(4096)
-            if not chunk:
-                raise ConnectionResetError
-            received += chunk
+        with connection.makefile("rb") as stream:
+            received = stream.readline()
+        if not received.endswith(b"\n"):
+            raise ConnectionResetError
     except ConnectionError as error:
         raise RedisServerUnusableError(_startup_error(directory)) from error
     except OSError as error:
