@@ -78,16 +78,12 @@ def describe_jobs(jobs: Sequence[CronJobProcess]) -> str:
 
 
 def _describe(job: CronJobProcess) -> str:
-    pid, name = job.child if job.child and _shell_line(job) is not None else (job.pid, job.name)
-    return printable(f"cron job {name} (user {job.user}, pid {pid})")
-
-
-def _shell_line(job: CronJobProcess) -> str | None:
-    """Return the crontab's command if the process is still the shell that cron has started.
+    """Describe a job, by its child if the process is still the shell that cron has started.
 
     Cron names the shell by its path. So a plain `sh -c …` is the job of `leader is-leader && sh -c …`.
     """
+    pid, name = job.pid, job.name
     match job.command:
-        case (shell, "-c", text) if shell.startswith("/") and shell.rpartition("/")[2] in SHELLS:
-            return text
-    return None
+        case (shell, "-c", _) if job.child and shell.startswith("/") and shell.rpartition("/")[2] in SHELLS:
+            pid, name = job.child
+    return printable(f"cron job {name} (user {job.user}, pid {pid})")
