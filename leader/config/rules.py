@@ -150,13 +150,10 @@ def positive(value: object) -> float:
 
 def percent(value: object) -> float:
     """Parse a percentage such as `95%` into 95.0."""
-    try:
-        share = float(value[:-1]) if isinstance(value, str) and value.endswith("%") else -1.0
-    except ValueError:
-        share = -1.0
-    if not 0 <= share <= 100:
-        raise ValueError('must be a percentage in quotes, such as "95%"')
-    return share
+    with suppress(ValueError):
+        if isinstance(value, str) and value.endswith("%") and 0 <= (share := float(value[:-1])) <= 100:
+            return share
+    raise ValueError('must be a percentage in quotes, such as "95%"')
 
 
 def percent_by_path(value: object) -> dict[str, float]:
