@@ -1,19 +1,17 @@
 """The recent runs and their outcomes, for the status and the metrics. No claim depends on them."""
 
-from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 
 from leader.base import clock
 from leader.base.fault_log import FaultLog
 from leader.base.snapshot import JobView, RunView
 from leader.base.steps import Steps, collect
-from leader.election.rules.events import Instant
 from leader.jobs.history.run_counter import RunOutcomeCounter
 from leader.jobs.history.status_builder import displayed_history, run_status
 from leader.jobs.history.store import JobHistoryStore
 from leader.model.job_history import FAILURE_STATES, JOB_EXPIRY_MS, SKIP_STATES, JobHistory
 from leader.model.job_status import JobRunSummary
-from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.model.view import ClusterView
 
 
@@ -23,17 +21,9 @@ class RecentRunDisplay:
     def __init__(self, history: JobHistoryStore, cluster: ClusterView) -> None:
         self._history = history
         self._cluster = cluster
-        self._counter = RunOutcomeCounter(history.find_run)
+        self.counter = RunOutcomeCounter(history.find_run)
+        """Counts the outcomes of runs that this node has reported or received, by job name."""
         self._faults = FaultLog("the runs of job %s cannot be displayed")
-
-    def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
-        """Count the outcomes of runs that this node has reported or received."""
-        self._counter.count(runs, now)
-
-    @property
-    def counts(self) -> Mapping[str, Counter[str]]:
-        """The outcomes of runs since this object was created, by job name."""
-        return self._counter.counts
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> Steps[list[JobView]]:
         """Return all jobs, or those named `only`, sorted by name, each with up to `limit` scheduled runs."""

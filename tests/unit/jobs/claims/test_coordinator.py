@@ -240,7 +240,7 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
         heartbeats=heartbeats,
     )
     display = RecentRunDisplay(history, LEADING_CLUSTER)
-    jobs.runs.run_listeners.append(display.on_runs)
+    jobs.runs.run_listeners.append(display.counter.count)
     run, key = claim_request("report").run(RunState.RUNNING), ("report", "default")
     jobs.runs.connect(run)
     history.interrupt(key, run.nonce, 1)
@@ -249,7 +249,7 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
     await eventually(lambda: history.get(key).running)
     upkeep_task.cancel()
     jobs.runs.report_end(replace(run, state=RunState.DONE))
-    assert display.counts["report"][RunState.DONE] == 1
+    assert display.counter.counts["report"][RunState.DONE] == 1
     assert [view.runs[0].state for view in run_at_once(display.views())] == [RunState.DONE]
 
 
