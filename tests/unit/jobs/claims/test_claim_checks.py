@@ -8,6 +8,7 @@ from leader.api.job_settings import LOCK, RERUN, JobSettings
 from leader.jobs.history.run_control import JobRunControl
 from leader.model.gap import MANUAL_NONCE_PREFIX, late_nonce_prefix
 from leader.model.runs import RunState
+from tests.support.fake_job_history import InMemoryRecords
 from tests.unit.jobs.claims.claim_driver import HOLDER
 from tests.unit.jobs.claims.claim_node import call, run_of
 
@@ -78,7 +79,9 @@ async def test_late_call_repeats_an_interrupted_run_only_if_it_has_asked_to(node
     """The run had `LEADER_RERUN`, and the servers have lost it. The history has known it for two minutes."""
     interrupted = run_of("b")
     node.history.record(interrupted, 45_000)
-    JobRunControl(node.history).open_ticket(interrupted, JobSettings({RERUN: 3_600_000}), is_waiting=False)
+    JobRunControl(node.history, InMemoryRecords()).open_ticket(
+        interrupted, JobSettings({RERUN: 3_600_000}), is_waiting=False
+    )
     node.history.record(replace(interrupted, state=RunState.INTERRUPTED))
     await node.wait_until(120)
     assert await node.decide(**fields, tick_ms=interrupted.tick_ms, checked_term=HOLDER.term) == expected
@@ -107,7 +110,9 @@ async def test_second_run_of_a_job_does_not_queue_behind_a_waiting_one(node):
     """A hung lock would otherwise collect guards without end."""
     waiting = run_of("b", ago_s=60)
     node.history.record(waiting, 45_000)
-    JobRunControl(node.history).open_ticket(waiting, JobSettings({LOCK: "database"}), is_waiting=True)
+    JobRunControl(node.history, InMemoryRecords()).open_ticket(
+        waiting, JobSettings({LOCK: "database"}), is_waiting=True
+    )
     await node.wait_until(20)
     assert await node.decide() == "overlaps"
 

@@ -5,7 +5,7 @@ import pytest
 from leader.jobs.history.run_control import JobRunControl
 from leader.model.run_details import RunTicket
 from leader.model.runs import RunRecord, RunState
-from tests.support.fake_job_history import history_in_memory
+from tests.support.fake_job_history import InMemoryRecords, history_in_memory
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ async def test_longest_success_leaves_out_waits(monkeypatch, older, newer, longe
     """Each run is a wait and a command's duration. Version 0.7 has recorded the `older` ones."""
     history, runs = history_in_memory(), [*older, *newer]
     monkeypatch.setattr(history, "run_ticket", lambda _key, run: RunTicket(waited_ms=runs[int(run.nonce)][0]))
-    control = JobRunControl(history)
+    control = JobRunControl(history, InMemoryRecords())
     for index, times_ms in enumerate(runs):
         run = RunRecord(
             "sync", str(index), RunState.DONE, "a", "default", 1, 60_000 * (index + 1), 0, sum(times_ms)

@@ -67,7 +67,7 @@ def test_owner_cannot_fill_the_table_of_disables():
 )
 async def test_run_is_owned_only_if_one_user_made_all_claims_and_connections(clients, is_owner):
     """A connection comes first if the agent has restarted. An owner's request reaches no other node."""
-    control = JobRunControl(history_in_memory())
+    control = JobRunControl(history_in_memory(), InMemoryRecords())
     for uid, request in clients:
         control.note_client(KEY, RUN.nonce, uid, is_claim=request == "claim")
     assert control.stop_own_run(KEY, ENTRY, ANN) == control.is_stop_requested(RUN) == is_owner
@@ -76,7 +76,7 @@ async def test_run_is_owned_only_if_one_user_made_all_claims_and_connections(cli
 
 def guards_reached_by_owners_stop() -> list[tuple[str, str]]:
     """Stop Ann's run, whose ID two other guards use too. Return each event with the guard that got it."""
-    control, events = JobRunControl(history_in_memory()), []
+    control, events = JobRunControl(history_in_memory(), InMemoryRecords()), []
 
     def connect(guard: str, run: RunRecord) -> None:
         control.subscribe(run, lambda message: events.append((guard, message["event"])))
@@ -114,7 +114,7 @@ def test_mutation_still_matches_the_source():
 async def test_run_that_its_owner_stopped_is_not_repeated(is_stopped):
     """Its machine dies before the guard reports the stop."""
     history, run = history_in_memory(), replace(RUN, tick_ms=clock.wall_ms())
-    control = JobRunControl(history)
+    control = JobRunControl(history, InMemoryRecords())
     history.record(run)
     control.note_client(KEY, run.nonce, ANN, is_claim=True)
     control.open_ticket(run, JobSettings({RERUN: 60_000}), is_waiting=False)

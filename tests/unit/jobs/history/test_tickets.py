@@ -109,7 +109,7 @@ class Node(InMemoryRecords):
     def __init__(self):
         super().__init__()
         self.history, self.on_read = JobHistoryStore(self, no_crontabs()), lambda: True
-        self.control = JobRunControl(self.history)
+        self.control = JobRunControl(self.history, InMemoryRecords())
         self._turns = RunTurnService(
             history=self.history,
             control=self.control,
