@@ -49,7 +49,8 @@ class ClusterCrontabInventory:
         self._cache: dict[str, tuple[CrontabInventory | None, int]] = {}
         """Each inventory in use and its encoded size, by digest; None if this version cannot read it."""
         self._digests: set[str] = set()
-        self._subscribers: list[Callable[[], None]] = []
+        self.listeners: list[Callable[[], None]] = []
+        """Callbacks for changes to any node's crontab lines or cron status."""
         self._sync_requested = asyncio.Event()
         self._sync_at = 0
         self._retry_ns = 0
@@ -58,10 +59,6 @@ class ClusterCrontabInventory:
     def nodes(self) -> Mapping[str, NodeCronSnapshot]:
         """Return the cron jobs and cron status of this node and of every registered node, alive or not."""
         return self._nodes
-
-    def subscribe(self, callback: Callable[[], None]) -> None:
-        """Register a callback for changes to any node's crontab lines or cron status."""
-        self._subscribers.append(callback)
 
     def on_registry_read(self) -> None:
         """Update the other nodes' cron status from the node registry, and start a Redis sync if due.
@@ -141,7 +138,7 @@ class ClusterCrontabInventory:
         self._cache = {digest: cached for digest, cached in self._cache.items() if digest in digests}
         others = {node: self._resolve(node, status) for node, status in self._statuses.items()}
         self._nodes = {own.node: own, **others}
-        for callback in self._subscribers:
+        for callback in self.listeners:
             callback()
 
     def _resolve(self, node: str, status: NodeCronStatus | None) -> NodeCronSnapshot:

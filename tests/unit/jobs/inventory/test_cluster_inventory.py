@@ -77,7 +77,7 @@ class Node:
         config = from_document({"cluster": "prod", "quorum": quorum}, "leader.toml", node="a")
         self.current, self.text, self.listeners, self.entries = NodeCronSnapshot("a"), "", [], {}
         self.exchange, self.changes = ClusterCrontabInventory(config, self, self, {"r1": server}), []
-        self.exchange.subscribe(lambda: self.changes.append(self.jobs()))
+        self.exchange.listeners.append(lambda: self.changes.append(self.jobs()))
 
     def nodes(self):
         now = clock.now_ns()
