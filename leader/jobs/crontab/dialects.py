@@ -434,7 +434,6 @@ def _wrapped_range(first: int, last: int, step: int, field: CronScheduleField) -
 
 
 def _number(text: str, field: CronScheduleField | None = None) -> int | None:
-    names = field.names if field else ()
-    if text.lower() in names:
-        return names.index(text.lower()) + (field.low if field else 0)
+    if field and text.lower() in field.names:
+        return field.names.index(text.lower()) + field.low
     return int(text) if text.isdecimal() and len(text) <= MAX_DIGITS else None
