@@ -11,6 +11,7 @@ import json
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -18,7 +19,6 @@ from leader.agent.subscription import subscribe_to_cluster
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest
 from leader.jobs.claims import redis_calls
-from leader.jobs.claims.redis_calls import call_jobs
 from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import raise_on_error
@@ -119,7 +119,8 @@ class JobsComparison:
         self._notifications.clear()
         await self._send(("SET", CLOCK_KEY, str(call.now_ms)))
         self.client.wall_ms = lambda: call.sent_ms
-        reply = await call_jobs(self.client, call.requests, timeout_ns=TIMEOUT_NS, limit=call.limit)
+        with patch.object(redis_calls, "CLAIM_TABLE_LIMIT", call.limit):
+            reply = await redis_calls.call_jobs(self.client, call.requests, timeout_ns=TIMEOUT_NS)
         # A server delivers messages in order, so the marker arrives after every notification of this step.
         keyspace = self.client.keyspace
         fields, _ = await self._send(

@@ -6,7 +6,6 @@ from pathlib import Path
 from leader.jobs.claims import wire
 from leader.jobs.claims.runs import (
     CLAIM_TABLE_LIMIT,
-    ClaimTableLimit,
     JobRunsRedisRequest,
     JobsLuaScriptReply,
     ReadRuns,
@@ -22,11 +21,7 @@ JOBS_PER_REQUEST = 10
 
 
 async def call_jobs(
-    instance: RedisServerClient,
-    calls: Sequence[JobRunsRedisRequest],
-    *,
-    timeout_ns: int,
-    limit: ClaimTableLimit = CLAIM_TABLE_LIMIT,
+    instance: RedisServerClient, calls: Sequence[JobRunsRedisRequest], *, timeout_ns: int
 ) -> JobsLuaScriptReply:
     """Send a batch of job requests, such as claiming a run or reporting its result, without retrying.
 
@@ -34,7 +29,7 @@ async def call_jobs(
         RedisNoReplyError: no reply within `timeout_ns`; the requests may have run, or may still run.
         RedisRefusalError: the server refused.
     """
-    keys, arguments = wire.encode(instance.keyspace, calls, instance.wall_ms(), limit)
+    keys, arguments = wire.encode(instance.keyspace, calls, instance.wall_ms(), CLAIM_TABLE_LIMIT)
     return await instance.call_script(
         JOBS_SCRIPT, keys, arguments, lambda reply: wire.decode(reply, calls), timeout_ns=timeout_ns
     )

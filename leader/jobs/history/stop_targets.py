@@ -16,7 +16,7 @@ def runs_to_stop(history: JobHistoryStore, job: JobStatus) -> list[StoppedRun]:
             run.nonce,
             run.node,
             run.started_ms,
-            is_waiting=history.run_ticket(key, run).is_waiting,
+            is_waiting=history.tickets.get(key, run).is_waiting,
             is_interrupted=run.nonce not in running,
         )
         for index, run in enumerate(history.get(key).runs)
@@ -34,7 +34,7 @@ def _is_rerun_pending(history: JobHistoryStore, key: JobKey, run: JobHistoryEntr
         or history.get(key).last_clear_ms >= run.tick_ms
         or history.disabled_jobs.was_disabled_since(key, run.tick_ms)
     )
-    rerun_ms = history.run_ticket(key, run).rerun_ms
+    rerun_ms = history.tickets.get(key, run).rerun_ms
     # The line's window may have been extended since the run began.
     window_ms = max([rerun_ms, *(line.catch_up_ms for line in history.crontabs.lines(key) or ())])
     return bool(rerun_ms) and not is_cancelled and clock.wall_ms() < run.tick_ms + window_ms

@@ -48,7 +48,7 @@ async def hold_running_commands(
 
 
 def _needs_hold(history: JobHistoryStore, run: RunRecord) -> bool:
-    ticket = history.run_ticket((run.job, run.election), JobHistoryEntry.from_record(run))
+    ticket = history.tickets.get((run.job, run.election), JobHistoryEntry.from_record(run))
     # A waiting run holds no lock. But its rerun would move it away from the files of its parent.
     return bool(ticket.rerun_ms or (ticket.lock and not ticket.is_waiting))
 

@@ -78,7 +78,7 @@ class Node(InMemoryRecords):
                 for_catch_up=lambda key: JobHistory(key, (self.run._replace(state=RunState.MISSED),)),
                 repeatable_run=lambda _key: self.run if self.run.state == RunState.INTERRUPTED else None,
                 cancels_late_run=lambda *_: False,
-                run_ticket=lambda *_: self.ticket,
+                tickets=SimpleNamespace(get=lambda *_: self.ticket),
             ),
             jobs=SimpleNamespace(
                 is_claiming=self.claiming.__contains__,

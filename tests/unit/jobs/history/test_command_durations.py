@@ -21,7 +21,9 @@ from tests.support.fake_job_history import InMemoryRecords, history_in_memory
 async def test_longest_success_leaves_out_waits(monkeypatch, older, newer, longest_ms):
     """Each run is a wait and a command's duration. Version 0.7 has recorded the `older` ones."""
     history, runs = history_in_memory(), [*older, *newer]
-    monkeypatch.setattr(history, "run_ticket", lambda _key, run: RunTicket(waited_ms=runs[int(run.nonce)][0]))
+    monkeypatch.setattr(
+        history.tickets, "get", lambda _key, run: RunTicket(waited_ms=runs[int(run.nonce)][0])
+    )
     control = JobRunControl(history, InMemoryRecords())
     for index, times_ms in enumerate(runs):
         run = RunRecord(

@@ -62,7 +62,7 @@ async def test_run_within_its_usual_wait_has_nothing_to_clear(
     service: JobManagementService, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The last success waited for 30 hours, so a run is not slow after 25."""
-    monkeypatch.setattr(service.history, "run_ticket", lambda _key, _run: RunTicket(waited_ms=30 * HOUR_MS))
+    monkeypatch.setattr(service.history.tickets, "get", lambda _key, _run: RunTicket(waited_ms=30 * HOUR_MS))
     success = RunRecord(KEY[0], "done", RunState.DONE, "a", KEY[1], 1, clock.wall_ms() - 3 * DAY_MS)
     success = replace(success, duration_ms=30 * HOUR_MS + MINUTE_MS)
     service.run_control.record_result_details(success, "", 0)

@@ -20,7 +20,7 @@ def start(history, settings, node="a", *, is_waiting=False):
     run = RunRecord("dump", f"on-{node}", RunState.RUNNING, node, "default", 1, clock.wall_ms())
     history.record(run, 45_000)
     history.tickets.open(run, JobSettings(settings), is_waiting=is_waiting)
-    return lambda: history.run_ticket(KEY, JobHistoryEntry.from_record(run))
+    return lambda: history.tickets.get(KEY, JobHistoryEntry.from_record(run))
 
 
 async def stop_agent(history, lost=(), *, is_shutting_down=False):
