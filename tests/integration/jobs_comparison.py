@@ -11,7 +11,6 @@ import json
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
@@ -119,7 +118,8 @@ class JobsComparison:
         self._notifications.clear()
         await self._send(("SET", CLOCK_KEY, str(call.now_ms)))
         self.client.wall_ms = lambda: call.sent_ms
-        with patch.object(redis_calls, "CLAIM_TABLE_LIMIT", call.limit):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(redis_calls, "CLAIM_TABLE_LIMIT", call.limit)
             reply = await redis_calls.call_jobs(self.client, call.requests, timeout_ns=TIMEOUT_NS)
         # A server delivers messages in order, so the marker arrives after every notification of this step.
         keyspace = self.client.keyspace
