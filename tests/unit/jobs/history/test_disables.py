@@ -135,3 +135,31 @@ def test_unreadable_or_newer_switch_applies_until_enable_all(node, text):
     assert node.disable_of(NEW, 200).is_for_all_jobs
     node.switch_off(200)
     assert node.disabled(200) == []
+
+
+def test_any_job_is_disabled_only_while_a_disable_or_the_switch_applies(node):
+    """The record of an enabled job does not count."""
+    node.enable(NEW, 40)
+    node.disable(KNOWN, 50, until_ms=100)
+    assert (node.has_any(99), node.has_any(100)) == (True, False)
+    node.switch_on(100)
+    assert node.has_any(100)
+
+
+@pytest.mark.parametrize(
+    ("enabled_ms", "due_ms", "was_disabled"), [(None, 300, True), (200, 200, True), (200, 201, False)]
+)
+def test_disable_cancels_the_late_runs_due_until_the_enable(node, enabled_ms, due_ms, was_disabled):
+    """The enable overwrites the record, so only its version remains as evidence."""
+    node.disable(KNOWN, 100)
+    if enabled_ms:
+        node.enable(KNOWN, enabled_ms)
+    assert node.was_disabled_since(KNOWN, due_ms) == was_disabled
+
+
+@pytest.mark.parametrize(("until_ms", "is_changed"), [(None, True), (150, False)])
+def test_enable_all_rewrites_a_copy_without_a_switch_only_if_it_applies(node, until_ms, is_changed):
+    """Rewriting an expired one would cancel a run that was missed since."""
+    node.now_ms = 100
+    node.table.put(record_key(KNOWN), JobDisableRecord(100, until_ms, "", "root" + ALL_JOBS_MARK, "a"))
+    assert node.switch_off(200) == node.was_disabled_since(KNOWN, 180) == is_changed

@@ -127,6 +127,7 @@ async def test_first_run_is_recorded_as_missed_unless_scheduled_jobs_are_evicted
 
 async def test_warning_names_the_limit_and_then_its_consequence(store: JobHistoryStore) -> None:
     """It begins shortly before the limit."""
+    assert not store.limit_warning()
     run_jobs(store, "first", LIMIT - 1, RunState.DONE)
     assert f"holds {LIMIT};" in str(store.limit_warning())
     run_jobs(store, "third", 2, RunState.DONE)

@@ -7,8 +7,9 @@ import pytest
 from leader.base.durations import DAY_MS, HOUR_MS
 from leader.jobs.claims.tick_claim import JobClaimRequest
 from leader.jobs.history.store import JobHistoryStore
-from leader.model.gap import DEFAULT_GAP_MS, late_nonce_prefix
+from leader.model.gap import DEFAULT_GAP_MS, MAX_CLOCK_LAG_MS, late_nonce_prefix
 from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
 from tests.support.fake_job_history import history_in_memory
 
@@ -101,3 +102,30 @@ async def test_start_by_a_script_does_not_end_the_veto_of_crons_call(store: JobH
     """A stalled cron may still make up for the run."""
     store.record(replace(LATE, nonce="script", tick_ms=TICK_MS + HOUR_MS + 60_000), DEFAULT_GAP_MS)
     assert store.late_start_of_same_tick(CALL).nonce == LATE.nonce
+
+
+@pytest.mark.parametrize(
+    ("after_ms", "is_vetoed"), [(-1, False), (0, True), (4 * HOUR_MS - 1, True), (4 * HOUR_MS, False)]
+)
+async def test_late_start_vetoes_calls_from_its_due_time_until_three_hours_after_it(
+    store: JobHistoryStore, after_ms: int, *, is_vetoed: bool
+) -> None:
+    """Cron makes up for no longer a stall."""
+    assert bool(store.late_start_of_same_tick(replace(CALL, tick_ms=TICK_MS + after_ms))) == is_vetoed
+
+
+@pytest.mark.parametrize(("early_ms", "is_vetoed"), [(MAX_CLOCK_LAG_MS, False), (MAX_CLOCK_LAG_MS + 1, True)])
+async def test_late_start_does_not_veto_the_call_of_the_next_run(
+    store: JobHistoryStore, early_ms: int, *, is_vetoed: bool
+) -> None:
+    """That call may come slightly early."""
+    store.crontabs.may_be_due = lambda _key, _after_ms, until_ms: CALL.tick_ms + early_ms <= until_ms
+    assert bool(store.late_start_of_same_tick(CALL)) == is_vetoed
+
+
+async def test_disable_cancels_a_late_run(store: JobHistoryStore) -> None:
+    """The history alone would allow the run of the next day."""
+    due_ms = TICK_MS + DAY_MS
+    assert not store.cancels_late_run(KEY, due_ms, DEFAULT_GAP_MS)
+    store.disabled_jobs.put(KEY, JobDisableRecord(TICK_MS, None, "", "root", "a"), TICK_MS)
+    assert store.cancels_late_run(KEY, due_ms, DEFAULT_GAP_MS)

@@ -1,7 +1,10 @@
 """What an administrator and a job's owner can do through the routes, on an agent whose syncs succeed."""
 
+import asyncio
 import json
 from dataclasses import replace
+from functools import partial
+from string import ascii_lowercase
 
 import pytest
 
@@ -14,12 +17,16 @@ from leader.http_server.http import HttpRequest
 from leader.http_server.peers import PeerCredentials
 from leader.http_server.permissions import ApiPermissions
 from leader.jobs.claims.tick_claim import JobClaimRequest
+from leader.jobs.history.recent_runs import RecentRunDisplay
 from leader.jobs.history.reminders import describe_inactive_jobs
-from leader.jobs.history.routes import JobControlRoutes
-from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX, MANUAL_NONCE_PREFIX
+from leader.jobs.history.routes import JobControlRoutes, JobListRoutes, find_job
+from leader.model.faults import FaultText
+from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX, MANUAL_NONCE_PREFIX, late_nonce_prefix
 from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
-from leader.model.runs import RunRecord, RunState
+from leader.model.node_groups import NODE_GROUPS_QUERY
+from leader.model.runs import SKIPPED, RunRecord, RunState
+from leader.model.schedule import Schedule
 from tests.unit.agent.offline_agent import offline_agent
 
 ROOT, OWNER, STRANGER = (PeerCredentials(1, uid, uid, frozenset()) for uid in (0, 5001, 5002))
@@ -28,6 +35,18 @@ BACKUP = GuardedCrontabLine("backup", user=OWNER.user, file="/etc/cron.d/jobs", 
 REPORT = replace(BACKUP, job="report", user="root", number=2)
 ASKING = replace(REPORT, job="poll", guard=CronGuardCommand.IS_LEADER, number=3)
 RERUNS = JobSettings({RERUN: HOUR_MS})
+GET = HttpRequest("GET", "/")
+
+
+def dump_lines(count):
+    """Return lines with the generated names `dump-aaaaaaaaaa`, `dump-bbbbbbbbbb` and so on."""
+    return [replace(BACKUP, job=f"dump-{letter * 10}") for letter in ascii_lowercase[:count]]
+
+
+async def read(response):
+    """Return the status and the document of a response, which may be deferred."""
+    response = await response.produce() if response.produce else response
+    return response.status, json.loads(response.body)
 
 
 class Node:
@@ -46,6 +65,8 @@ class Node:
         self.service._cluster.alive = lambda: frozenset("ab")
         self._routes = {}
         JobControlRoutes(self.service, ApiPermissions(self.service._config)).register(self)
+        views = RecentRunDisplay(self.history, self.service._cluster).views
+        JobListRoutes(self.service, lambda _job: asyncio.sleep(0), views).register(self)
         self.scan(BACKUP, REPORT, ASKING)
 
     async def _wait(self, _timeout_s):
@@ -57,8 +78,10 @@ class Node:
     def post(self, path, handler, **_):
         self._routes[path] = handler
 
-    def scan(self, *lines):
-        nodes = {"a": NodeCronSnapshot("a", inventory=CrontabInventory(lines))}
+    get = post
+
+    def scan(self, *lines, others=()):
+        nodes = {it.node: it for it in (*others, NodeCronSnapshot("a", inventory=CrontabInventory(lines)))}
         self.service._cluster.inventories = self.service._cluster.known_inventories = lambda: nodes
         self.history.crontabs.on_inventory_change()
 
@@ -69,8 +92,12 @@ class Node:
             response = self._routes["/v1/jobs/{job+}/" + action](request, job)
         else:
             response = self._routes[f"/v1/all-jobs/{action}"](request)
-        response = await response.produce() if response.produce else response
-        return response.status, json.loads(response.body)
+        return await read(response)
+
+    async def fetch(self, path, job="", query=""):
+        """Return the status and the document of the response to a GET request, for one job or for all."""
+        request = replace(GET, target=f"{path}?{query}")
+        return await read(self._routes[path + "/{job}"](request, job) if job else self._routes[path](request))
 
     async def result(self, *arguments, **body):
         status, document = await self.act(*arguments, **body)
@@ -88,6 +115,10 @@ class Node:
             self.history.tickets.open(run, settings, is_waiting=settings.has_lock)
         self.history.record(run := replace(run, state=RunState(state)), DEFAULT_GAP_MS)
         return run
+
+    def status(self, name="backup"):
+        (job,) = self.service.jobs_named(name)
+        return job
 
     def disabled(self):
         return [job.job for job in run_at_once(self.service.report()).jobs if job.disabled]
@@ -415,3 +446,262 @@ async def test_removed_job_is_mentioned_for_a_day_or_until_a_clear(node, virtual
     if is_cleared:
         await node.result("clear")
     assert not node.reminders()
+
+
+async def test_status_route_includes_runs_only_for_a_named_job(node):
+    """A list of thousands of jobs stays small. An unknown name gets 404."""
+    node.record("done")
+    documents = [(await node.fetch("/v1/job-status", job))[1] for job in ("", "backup")]
+    assert [{job["job"]: len(job["runs"]) for job in it["jobs"]} for it in documents] == [
+        {"backup": 0, "poll": 0, "report": 0},
+        {"backup": 1},
+    ]
+    assert (await node.fetch("/v1/job-status", "unknown"))[0] == 404
+
+
+@pytest.mark.parametrize(("query", "nodes"), [("", ["a"]), (NODE_GROUPS_QUERY, 0)])
+async def test_status_route_groups_nodes_only_on_request(node, query, nodes):
+    """Other programs rely on the documented form, which has names."""
+    _, document = await node.fetch("/v1/job-status", "backup", query)
+    assert document["jobs"][0]["lines"][0]["nodes"] == nodes
+
+
+async def test_every_route_refuses_an_ambiguous_name(node):
+    """Both jobs run the program `dump`."""
+    node.scan(*dump_lines(2))
+    message = "the name dump is ambiguous: choose from dump-aaaa, dump-bbbb"
+    refusal = 404, {"error": message, "matches": ["dump-aaaa", "dump-bbbb"]}
+    assert await node.act("disable", "dump") == refusal
+    assert await node.fetch("/v1/job-status", "dump") == await node.fetch("/v1/jobs", "dump") == refusal
+    assert await read(await find_job(node.service, GET, "dump")) == refusal
+
+
+@pytest.mark.parametrize(
+    ("count", "typed", "ending"),
+    [
+        (1, "dump@jobs:1", "has a line number, which may be another job's by now: choose from dump"),
+        (10, "dump", "dump-iiii, dump-jjjj"),
+        (12, "dump", "dump-iiii, dump-jjjj and 2 more in leader jobs"),
+    ],
+)
+async def test_refused_name_gets_up_to_ten_candidates(node, count, typed, ending):
+    """A line number is refused even if it has only one."""
+    node.scan(*dump_lines(count))
+    assert (await node.error("disable", typed)).endswith(ending)
+
+
+@pytest.mark.parametrize(
+    ("jobs", "typed", "matches"),
+    [
+        ("backuq backzz backup xbackup2", "backup2", ["xbackup2", "backup", "backuq"]),
+        ("mail1 mail2 mail3 mail4 mail5 mail6", "ail", ["mail1", "mail2", "mail3", "mail4", "mail5"]),
+        ("php-cleanup report", "php-nll2inxmz5", ["php-cleanup"]),
+        ("backup report", "@jobs", []),
+    ],
+    ids=["most similar first", "at most five", "program of an edited line", "no program"],
+)
+async def test_unknown_name_gets_the_best_suggestions(node, jobs, typed, matches):
+    """Names that contain it come before those that resemble it."""
+    node.scan(*(replace(BACKUP, job=job) for job in jobs.split()))
+    assert (await node.act("disable", typed))[1]["matches"] == matches
+
+
+async def test_lookup_waits_for_the_first_scan_and_resolves_a_short_name(node):
+    """The agent has just started. A name that the scan does not find gets 404."""
+
+    async def wait_first_scan(_timeout_s):
+        node.scan(*dump_lines(1))
+
+    node.service._cluster.wait_first_scan = wait_first_scan
+    node.service._cluster.known_inventories = lambda: None
+    assert await find_job(node.service, GET, "dump") == "dump-aaaaaaaaaa"
+    assert (await find_job(node.service, GET, "backup")).status == 404
+
+
+@pytest.mark.parametrize(("action", "state"), [("enable", "done"), ("clear", "failed"), ("stop", "running")])
+async def test_action_reports_a_change_in_any_election(node, action, state):
+    """The other election has an idle `is-leader` line of that name, which has nothing to change."""
+    node.scan(BACKUP, replace(ASKING, job="backup", election="other"))
+    node.record(state)
+    assert (await node.result("disable"))["changed"]
+    await node.result("enable", election="other")
+    assert (await node.result(action))["changed"]
+
+
+async def test_guarded_run_is_stopped_beside_the_run_of_an_is_leader_line(node):
+    """Its line was converted while the earlier run was active."""
+    node.record(nonce=f"{LINE_NONCE_PREFIX}1", ms_ago=HOUR_MS)
+    run = node.record()
+    await node.result("stop")
+    assert node.service.run_control.is_stop_requested(run)
+
+
+async def test_owner_stops_their_run_after_its_line_is_removed(node):
+    """The claim proves who owns it, whatever the job of that name in another election does."""
+    node.record()
+    node.service.run_control.note_client(KEY, "n", OWNER.uid, is_claim=True)
+    node.scan(replace(BACKUP, election="other"))
+    assert (await node.result("stop", "backup", OWNER))["changed"]
+
+
+async def test_owner_cannot_stop_a_remote_run_by_claiming_its_id_here(node):
+    """Run IDs are public."""
+    run = node.record(node="b")
+    node.service.run_control.note_client(KEY, "n", OWNER.uid, is_claim=True)
+    assert (await node.error("stop", "backup", OWNER)).startswith("403 backup runs on b")
+    assert not node.service.run_control.is_stop_requested(run)
+
+
+async def test_stop_cancels_no_rerun_of_a_late_or_superseded_run(node):
+    """Neither would be repeated."""
+    node.record("interrupted", settings=RERUNS, ms_ago=5 * MINUTE_MS)
+    node.record("interrupted", settings=RERUNS, nonce=f"{late_nonce_prefix(1000)}x", ms_ago=MINUTE_MS)
+    assert (await node.result("stop"))["stopped_runs"] == []
+
+
+@pytest.mark.parametrize(("settings", "is_cancelled"), [(RERUNS, True), (None, False)])
+async def test_longer_catch_up_window_extends_a_pending_rerun(node, settings, is_cancelled):
+    """The line was edited after the run began. The window alone repeats nothing."""
+    node.record("interrupted", settings=settings, ms_ago=2 * HOUR_MS)
+    node.scan(replace(BACKUP, catch_up_ms=3 * HOUR_MS))
+    assert (await node.result("stop"))["changed"] == is_cancelled
+
+
+@pytest.mark.parametrize(("has_majority", "running"), [(True, 0), (False, 1)])
+async def test_run_on_a_silent_node_counts_as_ended_only_with_a_majority(node, has_majority, running):
+    """Without one, this node may be the one that is cut off."""
+    node.record(node="silent")
+    node.is_replicated = has_majority
+    assert len(node.status().running) == running
+
+
+async def test_status_lists_own_lines_first_and_has_the_earliest_next_run(node):
+    """It is 14:13:20. A line without fixed times has no next run."""
+    hourly, at_boot = Schedule("0 * * * *", minutes=1), Schedule("@reboot", minutes=0)
+    other = CrontabInventory((BACKUP, replace(BACKUP, schedule=at_boot)))
+    node.scan(replace(BACKUP, schedule=hourly), others=[NodeCronSnapshot("0-first", inventory=other)])
+    assert [line.nodes for line in node.status().lines] == [("a",), ("0-first",), ("0-first",)]
+    assert node.status().next_run_ms == clock.wall_ms() + 40_000
+
+
+async def test_job_is_shown_as_removed_only_once_its_absence_is_known(node):
+    """Node b has not scanned yet. A job that never had a line is not removed."""
+    node.record("done")
+    node.record("done", job="script")
+    node.scan(others=[NodeCronSnapshot("b")])
+    assert not node.status().removed
+    node.service.removed_jobs._table.put("backup:default", value=True)
+    assert (node.status().removed, node.status("script").removed) == (True, False)
+
+
+async def test_job_outside_cron_expires_despite_disable_all_and_a_pending_scan(node, virtual_clock):
+    """Neither must bring former jobs back into the lists."""
+    node.record("done", job="script")
+    node.scan(others=[NodeCronSnapshot("b")])
+    await node.result("disable", "")
+    assert node.status("script").disabled
+    virtual_clock.wall_step_ms = 36 * DAY_MS
+    assert (await node.fetch("/v1/job-status"))[1]["jobs"] == []
+
+
+async def test_limit_warning_prefers_the_history_to_the_connections(node):
+    """A report has room for one."""
+    node.service._jobs.runs.connection_limit_warning = lambda: FaultText("too many connections")
+    assert str(node.service.limit_warning()) == "too many connections"
+    node.history.limit_warning = lambda: FaultText("too many jobs")
+    assert str(node.service.limit_warning()) == "too many jobs"
+
+
+async def test_running_job_can_be_cleared_once_after_a_skip(node):
+    """The skip shows that the run may be stuck."""
+    node.record(ms_ago=MINUTE_MS)
+    call = JobClaimRequest("backup", "next", "a", "default", clock.wall_ms(), DEFAULT_GAP_MS, 0)
+    node.history.record_skip(call, SKIPPED, leads=True)
+    assert [(await node.result("clear"))["changed"] for _ in range(2)] == [True, False]
+
+
+async def test_disable_protects_the_stored_history_from_eviction(node):
+    """Nothing else protects a successful job outside cron."""
+    node.record("done", job="script")
+    node.history.write_due()
+    assert node.history.protected_count() == 0
+    await node.result("disable", "script")
+    assert node.history.protected_count() == 1
+
+
+@pytest.mark.parametrize(("earlier", "outcome"), [("backup", "active_runs"), ("", "cancelled_runs")])
+async def test_disable_all_spares_a_waiting_manual_run_only_under_the_jobs_own_disable(
+    node, virtual_clock, earlier, outcome
+):
+    """The run was started after the earlier disable. A new switch replaces an old one, but not the job's."""
+    await node.result("disable", earlier)
+    virtual_clock.wall_step_ms = MINUTE_MS
+    node.record(nonce=f"{MANUAL_NONCE_PREFIX}1", settings=JobSettings({LOCK: "db"}))
+    assert [run["job"] for run in (await node.result("disable", ""))[outcome]] == ["backup"]
+
+
+async def test_list_of_active_runs_says_whether_all_jobs_are_disabled(node):
+    """Otherwise a job could start right after the list was made."""
+    assert not (await node.service.active_runs("", "")).is_disabled
+    await node.result("disable", "")
+    assert (await node.service.active_runs("", "")).is_disabled
+
+
+async def test_empty_list_of_active_runs_is_refused_if_its_sync_times_out(node):
+    """The servers still respond to heartbeats."""
+    node.service._records.wait_replicated = partial(asyncio.sleep, result=False)
+    assert (await node.error("active-runs", "")).startswith("409 this node is not in sync")
+
+
+async def test_logs_show_the_latest_failure_of_any_election(node):
+    """A later success does not make it an earlier failure. The other run is not in the history yet."""
+    node.scan(BACKUP, replace(BACKUP, election="other"))
+    run = node.record("failed", ms_ago=HOUR_MS)
+    node.record("done", nonce="later")
+    node.service.store_output(run, b"newer", ROOT, truncated=False)
+    older = replace(run, election="other", tick_ms=run.tick_ms - 1)
+    node.service.store_output(older, b"older", ROOT, truncated=False)
+    result = await node.result("logs")
+    assert (result["text"], result["is_last_failure"]) == ("newer", True)
+
+
+async def test_logs_say_that_the_output_was_deleted(node):
+    """The job of that name in the other election never had any."""
+    node.scan(BACKUP, replace(BACKUP, election="other"))
+    node.service.store_output(node.record("failed"), b"secret", ROOT, truncated=False)
+    node.service.outputs.delete("backup:default")
+    assert await node.error("logs") == "409 the output of the last failure of backup was deleted"
+    assert not node.service.has_output(KEY, "n")
+
+
+async def test_empty_output_counts_as_none(node):
+    """An alert must not refer to it."""
+    node.service.store_output(node.record("failed"), b"", ROOT, truncated=False)
+    assert not node.service.has_output(KEY, "n")
+
+
+async def test_output_is_not_stored_without_keep_output(node):
+    """The refusal names the setting."""
+    config = node.service._config
+    node.service._config = replace(config, jobs=replace(config.jobs, keep_output=False))
+    node.service.store_output(node.record("failed"), b"secret", ROOT, truncated=False)
+    assert "keep_output" in await node.error("logs")
+
+
+async def test_reminder_of_disable_all_keeps_that_of_an_individual_disable(node):
+    """`enable --all` will not end it."""
+    await node.result("disable")
+    await node.result("disable", "")
+    assert node.reminders()[1:] == ["backup is disabled until `leader job enable backup`"]
+
+
+async def test_clear_before_the_last_run_does_not_end_the_reminder_of_a_removal(node, virtual_clock):
+    """It was meant for an earlier failure. A job whose line has returned is not mentioned."""
+    node.record("failed")
+    await node.result("clear")
+    virtual_clock.wall_step_ms = HOUR_MS
+    node.record("done", nonce="later")
+    node.scan()
+    node.service.removed_jobs._table.put("backup:default", value=True)
+    node.service.removed_jobs._table.put("report:default", value=False)
+    assert [it.partition(" (")[0] for it in node.reminders()] == ["backup left all crontabs"]

@@ -6,6 +6,7 @@ import pytest
 
 from leader.api.job_settings import RERUN, JobSettings
 from leader.base import clock
+from leader.base.steps import run_at_once
 from leader.jobs.history.disables import DisabledJobs
 from leader.jobs.history.ownership import (
     MAX_OWNER_DISABLES,
@@ -16,7 +17,7 @@ from leader.jobs.history.ownership import (
 )
 from leader.jobs.history.run_control import JobRunControl
 from leader.model.job_history import JobHistoryEntry
-from leader.model.job_status import JobCrontabLineView, JobDisableRecord, JobStatus
+from leader.model.job_status import ALL_JOBS_MARK, JobCrontabLineView, JobDisableRecord, JobStatus
 from leader.model.runs import RunRecord, RunState
 from tests.support.fake_job_history import InMemoryRecords, history_in_memory
 from tests.virtual.harness.mutants import matches_source, mutated
@@ -131,3 +132,12 @@ def test_only_ended_runs_are_forgotten():
     for run in runs:
         owners.note_client(run, ANN, is_claim=True)
     assert [owners.request_stop(run, ANN) for run in runs[:2]] == [True, False]
+
+
+def test_owner_cannot_end_their_own_disable_while_all_jobs_are_disabled():
+    """That would also exempt the job from root's switch."""
+    disabled = DisabledJobs(InMemoryRecords())
+    disabled.put(KEY, JobDisableRecord(0, None, "", "ann", "a"), 0)
+    run_at_once(disabled.disable_all(JobDisableRecord(1, None, "", "root" + ALL_JOBS_MARK, "a")))
+    with pytest.raises(PermissionError, match="report was disabled by root"):
+        require_own_disable(disabled, KEY, "ann", 2)

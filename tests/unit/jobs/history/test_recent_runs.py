@@ -15,6 +15,7 @@ from leader.jobs.history.store import JobHistoryStore
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JOB_EXPIRY_MS
 from leader.model.runs import SKIPPED, RunRecord, RunState
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
 from tests.support.fake_job_history import history_in_memory
 
 KEY, ALIVE = ("pay", "default"), frozenset("a")
@@ -117,3 +118,24 @@ def test_old_job_is_listed_only_while_it_is_in_a_crontab(
     assert run_at_once(display.views()) == []
     store.crontabs.is_in_crontab = lambda _key: True
     assert states(display, store) == ["done"]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "latest", "code", "in_trouble"),
+    [
+        (RunState.FAILED, RunState.RUNNING, 0, True),
+        (RunState.DONE, RunState.STOPPED, CANCELLED_WAIT_CODE, False),
+    ],
+)
+def test_running_or_cancelled_run_does_not_change_whether_a_job_is_in_trouble(
+    store: JobHistoryStore,
+    display: RecentRunDisplay,
+    earlier: RunState,
+    latest: RunState,
+    code: int,
+    *,
+    in_trouble: bool,
+) -> None:
+    """Neither has a result."""
+    store.observe([run("x", earlier, 2), replace(run("y", latest, 1), code=code)])
+    assert [view.in_trouble for view in run_at_once(display.views())] == [in_trouble]

@@ -21,7 +21,7 @@ from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
 from leader.jobs.history.tickets import TICKET_SCHEMA
 from leader.jobs.history.trend_file import decode_totals
 from leader.model.facts import MAX_FACTS_CHARS
-from leader.model.gap import MAX_GAP_MS
+from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import RunState
 
@@ -180,3 +180,11 @@ def test_fullest_history_fits_its_record_with_all_facts() -> None:
     history = JobHistory(key).merge(JobHistory(key, tuple(runs)[::-1], facts=facts))
     assert len(history.runs) >= 30
     assert len(json.dumps(HISTORY_SCHEMA.encode(history))) < HISTORY_SCHEMA.max_chars
+
+
+def test_eviction_priority_rises_from_success_to_long_gap_to_failure_to_running() -> None:
+    """A success with the default gap ranks no higher than a job that never started."""
+    kinds = [("done", DEFAULT_GAP_MS), ("done", DEFAULT_GAP_MS + 1), ("failed", 0), ("running", 0)]
+    histories = [JobHistory(("a", "b"), (ENTRY._replace(state=state, gap_ms=gap),)) for state, gap in kinds]
+    success, long_gap, failure, running = map(HISTORY_SCHEMA.priority, histories)
+    assert HISTORY_SCHEMA.priority(JobHistory(("a", "b"))) == success < long_gap < failure < running

@@ -54,6 +54,7 @@ def test_manual_run_is_retried_unless_job_was_disabled_after_its_start() -> None
         ("missed", 60_000, False),
         ("taken", 100, False),
         ("interrupted", 100, False),
+        ("running", 100, True),
     ],
 )
 def test_only_later_start_prevents_retry(state: str, after_ms: int, *, is_denied: bool) -> None:
@@ -69,3 +70,10 @@ def test_earlier_run_dated_in_future_does_not_prevent_retry() -> None:
     earlier = JobHistoryEntry("earlier", "done", "b", TERM, future_ms, future_ms)
     history = JobHistory(KEY, (RUN._replace(order_ms=future_ms + 1), earlier))
     assert retry_denial_reason(RUN, replace(ALLOWED, history=history)) == ""
+
+
+def test_later_run_that_still_waits_does_not_prevent_retry() -> None:
+    """It may be waiting for this run's lock."""
+    waiting = JobHistoryEntry("waiting", "running", "a", TERM, TICK_MS + 60_000, TICK_MS + 60_000)
+    conditions = replace(ALLOWED, history=JobHistory(KEY, (waiting, RUN)), waiting_nonces={"waiting"})
+    assert retry_denial_reason(RUN, conditions) == ""

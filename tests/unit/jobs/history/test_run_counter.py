@@ -1,10 +1,18 @@
 """The counts of run outcomes."""
 
+import asyncio
+from dataclasses import replace
+
+import pytest
+
 from leader.base.capacity import MAX_JOBS
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
-from leader.jobs.history.run_counter import COUNTED_STATES, MAX_COUNTED_RUNS, RunOutcomeCounter
+from leader.jobs.history.run_counter import COUNTED_STATES, FACTS_DELAY_S, MAX_COUNTED_RUNS, RunOutcomeCounter
+from leader.model.gap import LINE_NONCE_PREFIX
+from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 
 def run(nonce: str, state: RunState = RunState.RUNNING, *, age_ms: int = 0, job: str = "j") -> RunRecord:
@@ -70,3 +78,32 @@ def test_number_of_remembered_runs_is_bounded() -> None:
         counter.count([run(str(number), RunState.DONE), run("stored", RunState.FAILED)], now)
     assert len(counter._counted_ranks) == MAX_COUNTED_RUNS
     assert nonzero_counts(counter) == {"done": MAX_COUNTED_RUNS + 5, "failed": 1}
+
+
+def test_cancelled_wait_is_not_counted() -> None:
+    """Any other stop is, and so is a failure with the same exit code."""
+    counter = RunOutcomeCounter()
+    runs = [
+        replace(run(state, state), code=CANCELLED_WAIT_CODE) for state in (RunState.STOPPED, RunState.FAILED)
+    ]
+    counter.count([*runs, run("time-limit", RunState.STOPPED)], now_ns())
+    assert nonzero_counts(counter) == {"stopped": 1, "failed": 1}
+
+
+def test_stale_reply_does_not_make_a_result_count_again() -> None:
+    """A lagging server still has the run as running."""
+    counter = RunOutcomeCounter()
+    counter.count([run("x", state) for state in (RunState.DONE, RunState.RUNNING, RunState.DONE)], now_ns())
+    assert nonzero_counts(counter) == {"done": 1}
+
+
+@pytest.mark.usefixtures("virtual_clock")
+async def test_run_of_an_is_leader_line_counts_as_done_only_if_its_history_has_the_code() -> None:
+    """That history arrives a little later, or never."""
+    history = {}
+    counter = RunOutcomeCounter(lambda _key, nonce: history.get(nonce))
+    known, unknown = (run(f"{LINE_NONCE_PREFIX}{number}", RunState.DONE) for number in range(2))
+    counter.count([known, unknown], now_ns())
+    history[known.nonce] = JobHistoryEntry.from_record(replace(known, is_code_known=True))
+    await asyncio.sleep(FACTS_DELAY_S + 1)
+    assert nonzero_counts(counter) == {"done": 1, "ended": 1}
