@@ -3,6 +3,7 @@
 import pytest
 
 from leader.jobs.history.run_control import JobRunControl
+from leader.model.job_history import JobHistory
 from leader.model.run_details import RunTicket
 from leader.model.runs import RunRecord, RunState
 from tests.support.fake_job_history import InMemoryRecords, history_in_memory
@@ -33,3 +34,14 @@ async def test_longest_success_leaves_out_waits(monkeypatch, older, newer, longe
             control.record_result_details(run, "", 0)
         history.record(run, 45_000)
     assert control.durations.without_waits(history.get(("sync", "default"))).longest_success_ms == longest_ms
+
+
+async def test_failed_run_does_not_count_as_a_success(monkeypatch):
+    """Its short command would make every later run seem slow."""
+    history, key = history_in_memory(), ("sync", "default")
+    monkeypatch.setattr(history.tickets, "get", lambda _key, _run: RunTicket(waited_ms=900))
+    control = JobRunControl(history, InMemoryRecords())
+    control.record_result_details(
+        RunRecord("sync", "n", RunState.FAILED, "a", "default", 1, 0, 0, 910), "", 0
+    )
+    assert control.durations.without_waits(JobHistory(key, longest_success_ms=500)).longest_success_ms == 500

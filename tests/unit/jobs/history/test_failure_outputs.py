@@ -150,6 +150,7 @@ async def test_deletion_names_the_started_runs_of_its_job_newest_first():
     node.history.update(JobHistory(KEY).with_runs(runs))
     node.history.update(JobHistory(("mail", "default"), (runs[0]._replace(nonce="mail"),)))
     node.store(KEY, 100)
+    node.store(("mail", "default"), 200)
     assert node.outputs.delete("backup:*").run_ids == ("running", "run100", "done")
 
 

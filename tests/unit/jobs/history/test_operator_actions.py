@@ -705,3 +705,10 @@ async def test_clear_before_the_last_run_does_not_end_the_reminder_of_a_removal(
     node.service.removed_jobs._table.put("backup:default", value=True)
     node.service.removed_jobs._table.put("report:default", value=False)
     assert [it.partition(" (")[0] for it in node.reminders()] == ["backup left all crontabs"]
+
+
+async def test_closing_writes_the_runs_that_were_only_observed(node):
+    """Their usual delay would outlast the agent."""
+    node.history.observe([RunRecord("backup", "n", RunState.DONE, "b", "default", 1, clock.wall_ms())])
+    await node.service.close()
+    assert "backup:default" in node.history._table

@@ -419,3 +419,18 @@ async def test_new_run_is_ordered_after_a_run_dated_in_the_future_only(store) ->
     for nonce, after_ms in {"recent": -MINUTE_MS, "delayed": -HOUR_MS, "future": HOUR_MS, "new": 0}.items():
         store.record(replace(run("healthy", nonce=nonce), tick_ms=now_ms + after_ms), gap_ms=0)
     assert [entry.nonce for entry in store.get(HEALTHY).runs] == ["new", "future", "recent", "delayed"]
+
+
+async def test_interruption_leaves_a_missed_run_unchanged(store) -> None:
+    """An interrupted run would count as a start, and cancel the late run."""
+    store.record(run("healthy", RunState.MISSED), gap_ms=0)
+    store.interrupt(HEALTHY, "n", 5)
+    assert store.find_run(HEALTHY, "n").state == RunState.MISSED
+
+
+@pytest.mark.parametrize(("state", "is_locked"), [(RunState.RUNNING, True), (RunState.DONE, False)])
+async def test_only_the_report_of_a_result_frees_the_lock(store, state, is_locked) -> None:
+    """A running run is reported again whenever its guard reconnects."""
+    store.tickets.open(run("healthy", RunState.RUNNING), JobSettings({LOCK: "db"}), is_waiting=False)
+    store.record(run("healthy", state))
+    assert bool(store.tickets.queue("db")) == is_locked
