@@ -49,6 +49,7 @@ def test_guard_is_moved_to_the_start(command, expected):
         f"{G} --socket /run/other.sock && job",
         f"sleep 9; export LEADER_SOCKET=/run/other.sock; {G} && job",
         f"sleep 9; {G} && job && leader status",
+        f"{G} && job && leader status &",
         f"sleep 9; {G} && date +%F",
         f"sleep 9; {G} && echo \N{LEFT DOUBLE QUOTATION MARK}a\N{RIGHT DOUBLE QUOTATION MARK}",
     ],

@@ -73,6 +73,7 @@ CLAIMING = [
     f"(cd / && ({G} && job)) >/dev/null",
     f"{{ {G} && job; }} >/dev/null 2>&1",
     f"({G} && job) 2>&1 | cat",
+    f"{{ ({G} && job) | cat; }} >/dev/null",
     f"{{ {G} && job; }} | grep x | tee /dev/null",
     f"env A=1 {G} && job",
     f"nice -n 5 {G} && job",
@@ -478,7 +479,9 @@ def test_line_from_an_older_agent_only_asks_without_a_reason(tree):
         assert decisions(decode_inventory(text).lines) == [""]
 
 
-@pytest.mark.parametrize("command", [*AFTER_TEST, f"{G} && test -e x && job"])
+@pytest.mark.parametrize(
+    "command", [*AFTER_TEST, f"{G} && test -e x && job", f"A=1; {G} && test -e x && job"]
+)
 def test_test_before_the_guard_makes_a_line_conditional_but_excuses_no_exit_code(tree, command):
     """A run was claimed, so that test has passed, and the code 1 is the job's."""
     tree.write(f"{PATH}0 3 * * * root {command}\n")

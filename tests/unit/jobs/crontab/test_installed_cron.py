@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.jobs.crontab.detection import detect_cron
-from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, SYSTEMD, CronDialect
+from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, OLD_BUSYBOX, OTHER, SYSTEMD, CronDialect
 from leader.jobs.crontab.execution.job_context import cron_environment
 from leader.jobs.crontab.job_lines import read_job_lines
 from leader.jobs.crontab.syntax import parse_crontab
@@ -47,6 +47,43 @@ def test_busybox_is_detected_only_without_another_cron(
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/busybox").symlink_to(str(shutil.which("busybox")))
     assert detect_cron(install(tmp_path, files)).name == expected.name
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({"bin/busybox": "BusyBox v1.22.1\0crond"}, OLD_BUSYBOX),
+        ({"bin/busybox": "BusyBox v1.23.0\0crond"}, BUSYBOX),
+        ({"bin/busybox": "BusyBox v1.35.0\0ash"}, DEBIAN),
+        ({"usr/sbin/crond": "dillon's cron daemon"}, OTHER),
+    ],
+    ids=["old BusyBox", "BusyBox", "BusyBox without crond", "unknown cron"],
+)
+def test_cron_is_identified_by_the_text_in_its_binary(
+    tmp_path: Path, files: dict[str, str], expected: CronDialect
+) -> None:
+    """Without any cron, the strictest rules apply. These binaries name no spool, so all usual ones count."""
+    cron = detect_cron(install(tmp_path, files))
+    assert (cron.name, cron.spools) == (expected.name, expected.spools)
+
+
+@pytest.mark.parametrize(
+    ("options", "uses_lsb_names"),
+    [(None, False), ('EXTRA_OPTS="-L 5"', False), ('EXTRA_OPTS="-L 5 -l"', True)],
+)
+def test_option_l_of_debians_cron_changes_the_valid_file_names(
+    tmp_path: Path, options: str | None, *, uses_lsb_names: bool
+) -> None:
+    """Only then may a name contain a dot."""
+    cron = detect_cron(install(tmp_path, DEBIAN_BINARY | ({"etc/default/cron": options} if options else {})))
+    assert bool(cron.files.fullmatch("example.com-jobs")) == uses_lsb_names
+
+
+@pytest.mark.parametrize("encoding", ["8bit", "quoted-printable"])
+def test_mail_encoding_of_debians_cron_is_read_from_its_binary(tmp_path: Path, encoding: str) -> None:
+    """It differs between revisions."""
+    binary = DEBIAN_BINARY["usr/sbin/cron"] + encoding
+    assert detect_cron(install(tmp_path, {"usr/sbin/cron": binary})).mail_encoding == encoding
 
 
 @pytest.mark.parametrize(
@@ -149,6 +186,7 @@ def test_manual_run_gets_pam_variables_only_where_cron_uses_pam(
     [
         ("", False, False),
         ("1.5.7", False, False),
+        ("1.6.0", True, False),
         ("1.7.2", True, False),
         ("1.8.0", True, True),
         ("2.0", True, True),
