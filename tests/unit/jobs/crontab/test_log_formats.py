@@ -13,12 +13,12 @@ from leader.jobs.crontab.container.log_formats import (
     run_fields,
 )
 
-RUN, NO_RUN = run_fields("dump", 60_000), run_fields("", 60_000)
+RUN, NO_RUN = {"job": "dump", "scheduled": "1970-01-01T00:01:00Z"}, {}
 
 
 def test_only_a_job_has_fields_that_name_its_run():
     """The launcher's lines already name their own jobs."""
-    assert (RUN, NO_RUN) == ({"job": "dump", "scheduled": "1970-01-01T00:01:00Z"}, {})
+    assert [run_fields(job, 60_000) for job in ("dump", "")] == [RUN, NO_RUN]
     assert TextLogFormat().format_lines([b"late | text"], NO_RUN) == b"late | text\n"
 
 
