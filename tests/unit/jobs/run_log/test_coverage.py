@@ -35,3 +35,18 @@ def test_result_is_unseen_if_a_running_run_vanishes():
     """Exactly ten later runs have pushed it out."""
     old = EMPTY.with_runs([entry(1, "running")])
     assert unseen_runs_since_ms(old, old.with_runs(map(entry, range(1, 12)))) == 1000
+
+
+def test_gap_begins_at_the_last_known_start_before_the_dropped_run():
+    """The run of second 15 was unknown to this node, and the run of second 20 is still running."""
+    old = EMPTY.with_runs([entry(10), entry(20, "running")])
+    new = old.with_runs([entry(15), *map(entry, range(21, 31))])
+    assert unseen_runs_since_ms(old, new) == 10_000
+
+
+def test_one_further_skip_beside_a_running_run_is_no_loss():
+    """Only the skips between the two versions count."""
+    old = EMPTY.with_runs([entry(1, "running")])
+    for second in range(2, 12):
+        old = old.with_skip(entry(second, "skipped"))
+    assert unseen_runs_since_ms(old, old.with_skip(entry(12, "skipped"))) is None

@@ -119,3 +119,86 @@ def test_erasing_keeps_later_runs_and_rebuilds_the_file_once(db):
         output_table.erase(db, {KEY.job: OutputDeletion(10, ("named",))}, 20, in_place=False)
     assert db.execute("SELECT id FROM outputs").fetchall() == [("later",)]
     assert statements.count("VACUUM;") == 1
+
+
+def test_page_ends_before_omitted_bytes_and_the_next_begins_after_them(db):
+    """The reader sees the omission from the position."""
+    for position, data in ((0, b"ab"), (2, b"cd"), (10, b"ef")):
+        output_table.add_chunk(db, KEY, "app", OutputChunk(1, position, data), 5)
+    pages = [output_table.read(db, KEY, 1, position, 99) for position in (0, 4)]
+    assert [(page.position, page.data, page.has_more) for page in pages] == [
+        (0, b"abcd", True),
+        (10, b"ef", False),
+    ]
+
+
+def test_chunk_pushes_out_the_middle_and_its_repetition_takes_no_room(db):
+    """Only the last byte of the first chunk is still within the tail."""
+    last = OutputChunk(1, LOG_HEAD_BYTES + LOG_TAIL_BYTES, b"yz")
+    for chunk in (OutputChunk(1, LOG_HEAD_BYTES, b"abc"), last, last):
+        output_table.add_chunk(db, KEY, "app", chunk, 5)
+    assert db.execute("SELECT data FROM chunks ORDER BY position").fetchall() == [(b"c",), (b"yz",)]
+
+
+@pytest.mark.parametrize(
+    ("chunk", "has_next_attempt", "next_attempt_ms"),
+    [
+        (OutputChunk(1, 0, b"", "run"), False, None),
+        (OutputChunk(1, 0, b"", "attempt"), True, None),
+        (OutputChunk(2, 0, b"x"), True, 5),
+    ],
+)
+def test_retry_shows_in_the_attempts_end_or_in_a_later_chunk(db, chunk, has_next_attempt, next_attempt_ms):
+    """Either may arrive first."""
+    output_table.add_chunk(db, KEY, "app", chunk, 5)
+    stored = output_table.read(db, KEY, 1, 0, 1)
+    assert (stored.has_next_attempt, stored.next_attempt_ms) == (has_next_attempt, next_attempt_ms)
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        lambda db: output_table.add_runs(db, []),
+        lambda db: output_table.add_chunk(db, KEY, "app", OutputChunk(1, 0, b"x"), 5),
+    ],
+    ids=["claim", "chunk"],
+)
+def test_each_write_trims_a_file_beyond_an_eighth_of_a_small_disk(db, disk, write):
+    """Claims alone could fill it too."""
+    disk.total = 8 * len(db.serialize())
+    write(db)
+    assert output_table.read(db, KEY, 1, 0, 1)
+    disk.total -= 8
+    write(db)
+    assert output_table.read(db, KEY, 1, 0, 1) is None
+
+
+@pytest.mark.parametrize(
+    "remove",
+    [
+        lambda db: output_table.expire(db, 2),
+        lambda db: output_table.erase(db, {KEY.job: OutputDeletion(1)}, 2, in_place=False),
+    ],
+    ids=["expiry", "deletion"],
+)
+def test_job_without_output_loses_its_share_and_leaves_nothing_in_the_write_ahead_log(db, remove):
+    """Old copies of its pages would stay there."""
+    statements = []
+    db.commit()
+    db.set_trace_callback(statements.append)
+    remove(db)
+    assert statements[-1] == "PRAGMA wal_checkpoint(TRUNCATE)"
+    assert db.execute("SELECT job FROM shares").fetchall() == [(retention.ANY_JOB,)]
+
+
+@pytest.mark.parametrize("in_place", [False, True])
+def test_known_deletion_erases_a_row_that_was_written_after_it(db, in_place):
+    """Its claim was still queued. Only a rebuild in place goes without a journal, and a new run stays."""
+    deletions, statements = {KEY.job: OutputDeletion(1)}, []
+    db.set_trace_callback(statements.append)
+    for _ in range(2):
+        output_table.add_runs(db, [OutputClaim(KEY, "app", 1), OutputClaim(KEY._replace(id="new"), "app", 2)])
+        db.commit()
+        output_table.erase(db, deletions, 2, in_place=in_place)
+    assert db.execute("SELECT id FROM outputs").fetchall() == [("new",)]
+    assert ("PRAGMA journal_mode = OFF" in statements) == in_place

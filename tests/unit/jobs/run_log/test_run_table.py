@@ -10,7 +10,10 @@ import pytest
 from leader.jobs.run_log import retention, run_table
 from leader.jobs.run_log.coverage import Period
 from leader.jobs.run_log.logged_run import END_OF_LOG, LoggedRun
-from leader.jobs.run_log.run_table import RunQuery
+from leader.jobs.run_log.run_table import ExportedRun, RunQuery
+from leader.model.facts import KNOWN_CODE_FACTS, NO_FACTS
+from leader.model.job_history import JobHistoryEntry
+from leader.model.run_details import RunDetails
 from tests.support.run_log import database_in_memory
 
 MINUTE = 60_000
@@ -120,3 +123,77 @@ def test_export_has_the_rows_that_changed_in_a_period(db):
     run_table.add(db, [late, future, row(2, changed_ms=2 * MINUTE), row(30, changed_ms=30 * MINUTE)])
     run_table.add(db, [row(2, changed_ms=15 * MINUTE)])  # seen again after a restart
     assert run_table.export(db, Period(10 * MINUTE, 20 * MINUTE), END_OF_LOG, 9) == [(future, 0), (late, 0)]
+
+
+@pytest.mark.parametrize("facts", [KNOWN_CODE_FACTS, NO_FACTS])
+def test_row_keeps_the_term_and_whether_the_exit_code_is_known(facts):
+    """Without a known code, the run of an `is-leader` line shows only as ended."""
+    entry = JobHistoryEntry("id", "done", "a", 7, 1000, 1000, facts=facts)
+    assert LoggedRun.from_history(("pay", "default"), entry, RunDetails("id"), 2000).entry == entry
+
+
+def test_merged_row_has_the_known_code_and_the_time_of_the_later_change():
+    """Peers ask for rows by that time."""
+    later = row(1, is_code_known=1, changed_ms=2)
+    assert row(1, changed_ms=1).merge(later) == later
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "supersedes"),
+    [
+        pytest.param(row(1, "missed"), row(1, "missed"), False, id="same miss"),
+        pytest.param(row(1, "skipped"), row(1, "skipped"), False, id="same skip"),
+        pytest.param(row(1), row(1.1, "skipped"), False, id="run and skip"),
+        pytest.param(row(1, "skipped"), row(1.1), False, id="skip and run"),
+        pytest.param(row(1, "skipped", gap_ms=0), row(1.1, "skipped", gap_ms=0), False, id="no gap"),
+        pytest.param(row(1, "skipped", id="1"), row(1.7, "skipped", id="1"), True, id="same ID"),
+        pytest.param(row(1, "skipped", id="1"), row(1.75, "skipped", id="1"), False, id="reused ID"),
+    ],
+)
+def test_skip_is_superseded_only_by_an_earlier_report_of_it(first, second, supersedes):
+    """The default gap is 0.75 minutes. No row supersedes itself."""
+    assert first.supersedes(second) == supersedes
+
+
+def test_run_with_a_long_gap_disproves_a_distant_miss(db):
+    """All calls within the gap count as one run."""
+    run = row(5, gap_ms=10 * MINUTE)
+    run_table.add(db, [row(1, "missed"), run])
+    assert run_table.find(db, RunQuery(limit=1)) == ([run], False, 0)
+
+
+@pytest.mark.parametrize(("since_minute", "trimmed_minute"), [(2, 2), (3, 0)])
+def test_trim_mark_is_copied_only_if_it_lies_within_the_period(db, since_minute, trimmed_minute):
+    """The peer's log then lacks the same rows."""
+    run = row(5, changed_ms=5 * MINUTE)
+    run_table.add_exported(db, [ExportedRun(run, 2 * MINUTE)])
+    exported = run_table.export(db, Period(since_minute * MINUTE, 9 * MINUTE), END_OF_LOG, 9)
+    assert exported == [(run, trimmed_minute * MINUTE)]
+
+
+def test_file_of_an_older_release_gets_the_missing_column(db):
+    """Each start runs the migration."""
+    run_table.add(db, [row(1)])
+    db.execute("ALTER TABLE runs DROP COLUMN is_code_known")
+    for _ in range(2):
+        run_table.add_missing_column(db)
+    assert found(db) == [row(1)]
+
+
+def test_written_coverage_replaces_the_previous_one(db):
+    """A gap can take away a period."""
+    for period in (Period(1, 9), Period(1, 5)):
+        run_table.write_coverage(db, [period])
+    assert run_table.read_coverage(db) == [(1, 5)]
+
+
+@pytest.mark.parametrize("job", ["pay", "job{}"])
+def test_table_is_trimmed_just_below_its_limit_once_it_exceeds_it(db, monkeypatch, job):
+    """The oldest rows go. A job without rows leaves only its trim mark, which then applies to all jobs."""
+    monkeypatch.setattr(run_table, "MAX_RUNS", 10)
+    runs = [row(minute, job=f"{job.format(minute)}:default") for minute in range(1, 12)]
+    run_table.add(db, runs[:10])
+    assert found(db) == runs[:10]
+    run_table.add(db, runs[10:])
+    assert (found(db), run_table.find(db, RunQuery("pay")).trimmed_ms) == (runs[2:], 2 * MINUTE)
+    assert db.execute("SELECT job FROM shares WHERE size = 0").fetchall() == [(retention.ANY_JOB,)]

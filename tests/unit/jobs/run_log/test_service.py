@@ -15,6 +15,7 @@ from leader.jobs.run_log.database import LogUnavailableError
 from leader.jobs.run_log.logged_run import LoggedRun
 from leader.jobs.run_log.output_log import UPLOAD_GRACE_MS, OutputRequest
 from leader.jobs.run_log.output_table import OutputChunk, OutputKey
+from leader.jobs.run_log.retention import mark_trimmed
 from leader.jobs.run_log.run_table import ExportedRun, RunQuery
 from leader.model.job_history import JobHistoryEntry
 from leader.model.run_details import RunDetails
@@ -203,3 +204,101 @@ async def test_requests_to_live_nodes_take_turns(tmp_path, monkeypatch):
     async with log_nodes(tmp_path, server, names="abc") as (*_, c):
         await asyncio.gather(*(c.service.read_output(node, request()) for node in "abab"))
     assert ["reply" in peers.decode_message(text) for text in server.messages] == [False, True] * 4
+
+
+def row(minute: float, state: str = "done", job: str = KEY.job) -> LoggedRun:
+    """Return the row of a run on node a in this minute."""
+    return LoggedRun(int(minute * 60_000), job, f"run{minute}", state, "a")
+
+
+async def node_with(new_node, *rows: LoggedRun, periods=()):
+    """Return a node whose file has these rows and periods."""
+    node = new_node()
+    await node.recorder.flush()
+    await node.recorder.add_copied(list(map(ExportedRun, rows)), list(periods))
+    return node
+
+
+@pytest.mark.parametrize(
+    ("limit", "cursor", "gaps", "trimmed_ms"),
+    [
+        (1, "180000,pay:default,run3", [], None),
+        (2, "120000,pay:default,run2", [], 120_000),
+        (3, "", [(0, 90_000)], 120_000),
+    ],
+)
+async def test_listing_reports_only_the_gaps_and_trims_of_its_own_period(
+    new_node, limit, cursor, gaps, trimmed_ms
+):
+    """The log is complete from minute 1.5, and was trimmed up to minute 2. A peer is about to be asked."""
+    node = await node_with(new_node, row(1), row(2), row(3), periods=[Period(90_000, clock.wall_ms())])
+    await node.recorder.read(lambda db: mark_trimmed(db, KEY.job, 120_000, is_failure=False))
+    new_node("b")
+    listing = await node.service.list_runs(RunQuery(limit=limit))
+    assert [(gap.since_ms, gap.until_ms) for gap in listing.gaps] == gaps
+    assert (listing.next_cursor, listing.trimmed_ms, listing.is_copying) == (cursor, trimmed_ms, bool(gaps))
+    node.service.copier.has_found_runs = True
+    assert (await node.service.list_runs(RunQuery(limit=limit))).is_copying
+
+
+@pytest.mark.parametrize(
+    ("runner", "has_majority", "has_history", "state"),
+    [
+        ("a", True, True, "running"),
+        ("gone", True, True, "interrupted"),
+        ("gone", False, True, "running"),
+        ("a", True, False, "unknown"),
+    ],
+)
+async def test_unfinished_run_is_listed_with_what_is_known_now(
+    new_node, runner, has_majority, has_history, state
+):
+    """Without a majority, no node is known to be dead. A run that left the history has ended unseen."""
+    node = await node_with(new_node)
+    node.record("pay", entry("running")._replace(node=runner))
+    node.histories.has_majority = lambda: has_majority
+    if not has_history:
+        node.histories.clear()
+    assert [run.state for run in (await node.service.list_runs(RunQuery())).runs] == [state]
+
+
+@pytest.mark.parametrize("limit", [1, 2, 3, 4])
+@pytest.mark.parametrize("has_queued_rows", [True, False])
+async def test_listing_without_a_write_equals_the_one_after_it(new_node, limit, has_queued_rows):
+    """The queued rows add a run, disprove a miss, repeat an outdated start, and belong to another job."""
+    node = await node_with(new_node, row(1), row(2, "missed"), row(3, "failed"))
+    if has_queued_rows:
+        node.record("pay", *(run.entry for run in (row(2.1), row(3, "running"), row(4), row(5, "taken"))))
+        node.record("payroll", row(6).entry)
+    listing = await node.service.list_runs(RunQuery("pay", limit=limit), may_write=False)
+    assert not await node.service.has_job("payroll")
+    assert listing == await node.service.list_runs(RunQuery("pay", limit=limit))
+
+
+async def test_queued_run_does_not_disprove_the_miss_of_another_election(new_node):
+    """That is another job, although it has the same name."""
+    node = await node_with(new_node, row(1, "missed", "pay:other"))
+    node.record("pay", row(1.1).entry)
+    assert [run.state for run in (await node.service.list_for_page("pay", 1)).runs] == ["done", "missed"]
+
+
+async def test_job_has_a_run_if_the_records_or_the_log_know_one(new_node):
+    """The output of a removed job must still be deletable."""
+    node = await node_with(new_node, row(1))
+    node.known_runs = lambda key: [entry("done")] if key == "shared:*" else []
+    jobs = [("pay", "default"), ("shared", ""), ("pay", "other")]
+    assert [await node.service.has_run(*job) for job in jobs] == [True, True, False]
+
+
+async def test_own_output_is_read_without_a_redis_server(new_node):
+    """This node does not serve its channel, so a request would time out."""
+    node = new_node()
+    node.service.outputs.on_claim(KEY, "root")
+    await node.service.outputs.store(KEY, "root", OutputChunk(1, 0, b"abc", "run"))
+    assert (await node.service.read_output("a", request())).data == "YWJj"
+
+
+async def test_request_of_an_unknown_kind_is_invalid(new_node):
+    """It may come from a newer release."""
+    with pytest.raises(ValueError, match="unknown request"):
+        await new_node().service.respond({"kind": "new"})

@@ -2,6 +2,7 @@
 
 import asyncio
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,8 +13,10 @@ from leader.jobs.run_log.coverage import Period
 from leader.jobs.run_log.output_log import OutputRequest
 from leader.jobs.run_log.retention import mark_trimmed
 from leader.jobs.run_log.run_table import RunQuery
-from leader.model.day_summary import MAX_SLOT_MS, SlotMark, first_slot_ms
+from leader.jobs.run_log.summarizer import MAX_AGE_S, JobSlots
+from leader.model.day_summary import MAX_SLOT_MS, SLOTS, SlotMark, first_slot_ms
 from leader.model.gap import LINE_NONCE_PREFIX
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistoryEntry
 from tests.support.polling import eventually
 from tests.support.run_log import FakePubSubServer, log_nodes
@@ -140,3 +143,76 @@ async def test_run_of_a_line_is_listed_and_marked_as_ended(node, *, is_written):
     assert (await node.service.list_runs(RunQuery(only_failures=True))).runs == ()
     page = await node.service.read_output("b", OutputRequest("pay:default", run.id, at_ms, 1, 0, None))
     assert (page.state, page.reason.partition(":")[0]) == ("absent", "an is-leader line keeps no output")
+
+
+@pytest.mark.parametrize(
+    ("today_s", "history_s", "slow_s"),
+    [
+        pytest.param([10, 10, 10, 20, 21], [], [21], id="more than twice as long"),
+        pytest.param([1, 1, 1, 3, 4], [], [4], id="more than two seconds longer"),
+        pytest.param([10, 10, 30, 30], [], [30, 30], id="lower median"),
+        pytest.param([10, 30], [10, 30], [], id="too few runs"),
+        pytest.param([30], [10, 10], [30], id="rare job"),
+        pytest.param([30] * 10, [10] * 11, [], id="frequent job"),
+        pytest.param([0], [], [], id="no duration"),
+    ],
+)
+def test_run_is_slow_if_it_far_exceeds_the_usual_duration(today_s, history_s, slow_s):
+    """Each run has a slot of its own."""
+    slots = JobSlots()
+    for slot, seconds in enumerate(today_s):
+        slots.add_success(slot, seconds * 1000)
+    expected = bytes(SlotMark.SLOW if seconds in slow_s else SlotMark.DONE for seconds in today_s)
+    assert slots.final_marks(seconds * 1000 for seconds in history_s) == expected.ljust(SLOTS, b"\0")
+
+
+def test_slot_shows_its_longest_run_and_no_lost_claim():
+    """The order of the rows does not matter."""
+    slots = JobSlots()
+    for duration_ms in (9000, 1000):
+        slots.add_success(0, duration_ms)
+    slots.add_other(1, "taken", is_failure=False)
+    assert slots.final_marks([1000, 1000])[:2] == bytes([SlotMark.SLOW, 0])
+
+
+async def test_summary_is_renewed_only_on_demand_and_after_its_max_age(new_node, start):
+    """A page without visitors costs nothing."""
+    days = new_node().service.summarizer
+    start(days.run())
+    first = await days.get(1)
+    await asyncio.sleep(MAX_AGE_S - 1)
+    assert await days.get(1) is first
+    await asyncio.sleep(2)
+    assert (await days.get(1)).now_ms == clock.wall_ms()
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+async def test_summary_has_only_the_listed_jobs_and_the_gaps_of_its_day(new_node, start, *, is_written):
+    """A job is listed if it has a history or a line. Failed runs do not count as usual durations."""
+    node, now_ms = new_node(), clock.wall_ms()
+    await node.recorder.flush()
+    await node.recorder.add_copied([], [Period(1, now_ms - HOUR_MS)])
+    for hours, state, duration_ms in (
+        (50, "done", 5000),
+        (49, "done", 5000),
+        (48, "failed", 60_000),
+        (47, "failed", 60_000),
+    ):
+        record(node, hours, state, duration_ms)
+    at_ms = record(node, 2, duration_ms=60_000)
+    node.record(
+        "gone", *(JobHistoryEntry(state, state, "a", 1, at_ms, at_ms) for state in ("done", "failed"))
+    )
+    del node.histories["gone", "default"]
+    scans = {"a": SimpleNamespace(lines=[GuardedCrontabLine("new")]), "b": None}
+    node.cluster.inventories = lambda: {name: SimpleNamespace(inventory=scan) for name, scan in scans.items()}
+    if is_written:
+        await node.recorder.flush()
+    start(node.service.summarizer.run())
+    day = await node.service.summarizer.get(1)
+    assert {job: marks.strip(b"\0") for job, marks in day.marks.items()} == {
+        "pay:default": bytes([SlotMark.SLOW]),
+        "new:default": b"",
+    }
+    assert await marks_at(node, at_ms) == ["SLOW"]
+    assert [(gap.since_ms, gap.until_ms) for gap in day.gaps] == [(now_ms - HOUR_MS, now_ms)]
