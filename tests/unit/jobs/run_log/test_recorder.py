@@ -264,3 +264,18 @@ async def test_copied_periods_are_stored_even_without_rows(node, disk):
     with pytest.raises(LogUnavailableError, match="logging has stopped"):
         await node.recorder.add_copied([run_table.ExportedRun(LoggedRun(1, "a:b", "copy", "done", "b"))], [])
     assert await written(node) == []
+
+
+async def test_coverage_does_not_grow_until_all_histories_are_read(node, new_node, monkeypatch):
+    """A flush is cancelled during its first batch, and the agent exits. The other job's run is not logged."""
+    monkeypatch.setattr(recorder, "BATCH_RUNS", 1)
+    await node.recorder.add_copied([], [Period(CALLED_MS - MINUTE_MS, CALLED_MS)])
+    await asyncio.sleep(10)
+    node = new_node()
+    for job in ("pay", "other"):
+        node.record(job, entry(5))
+    flush = asyncio.create_task(node.recorder.flush())
+    monkeypatch.setattr(run_table, "add", lambda _db, _runs: flush.cancel())
+    await asyncio.wait([flush])
+    node.recorder.write_before_exit()
+    assert seconds((await node.recorder.read_unflushed())[0]) == await stored_coverage(node) == [(-60, 0)]
