@@ -2,7 +2,9 @@
 
 import subprocess
 import sys
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from leader.jobs.crontab.daemon import CronDaemonMonitor
@@ -34,6 +36,46 @@ async def test_cron_decides_only_if_systemd_does_not_answer(
     monkeypatch.setattr(machine_shutdown, "systemd_state", systemd_state)
     monkeypatch.setattr(CronDaemonMonitor, "is_running", lambda _monitor: is_cron_running)
     assert await machine_shutdown.may_be_shutting_down(uses_cron=uses_cron) is expected
+
+
+@pytest.mark.parametrize(
+    ("is_replica", "parent_pid", "init_command", "expected"),
+    [
+        pytest.param(True, 2, ["init"], True, id="replica"),
+        pytest.param(False, 1, ["tini", "--", "leader", "agent"], True, id="command of a container"),
+        pytest.param(False, 2, ["tini", "--", "leader", "agent"], False, id="second agent"),
+        pytest.param(False, 1, ["init"], False, id="daemon"),
+        pytest.param(False, 1, None, False, id="hidden process 1"),
+    ],
+)
+async def test_commands_end_with_the_agent_of_a_replica_or_container(
+    monkeypatch, is_replica, parent_pid, init_command, expected
+):
+    """There is neither systemd nor cron to ask."""
+
+    def process(_pid):
+        if init_command is None:
+            raise psutil.AccessDenied
+        return SimpleNamespace(cmdline=lambda: init_command)
+
+    monkeypatch.setattr(machine_shutdown, "is_replica_agent", lambda: is_replica)
+    monkeypatch.setattr(machine_shutdown, "has_systemd", lambda: False)
+    monkeypatch.setattr(machine_shutdown, "os", SimpleNamespace(getppid=lambda: parent_pid))
+    monkeypatch.setattr(machine_shutdown, "psutil", SimpleNamespace(Process=process, Error=psutil.Error))
+    assert await machine_shutdown.may_be_shutting_down(uses_cron=False) is expected
+
+
+@pytest.mark.parametrize(("has_systemd", "state"), [(True, "stopping"), (False, None)])
+async def test_systemctl_is_asked_only_under_systemd(monkeypatch, has_systemd, state):
+    """Elsewhere it would only print an error."""
+
+    async def run(command, *_, contained):
+        assert (command, contained) == (("systemctl", "is-system-running"), True)
+        return SimpleNamespace(last_line="stopping")
+
+    monkeypatch.setattr(machine_shutdown, "has_systemd", lambda: has_systemd)
+    monkeypatch.setattr(machine_shutdown.subprocesses, "run", run)
+    assert await machine_shutdown.systemd_state() == state
 
 
 @pytest.mark.needs("root", "unshare")

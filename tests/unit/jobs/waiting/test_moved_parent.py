@@ -4,6 +4,7 @@ import pytest
 
 from leader.base.durations import DAY_MS, HOUR_MS
 from leader.jobs.waiting.rules import moved_run_ms
+from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.schedule import Schedule
@@ -28,6 +29,7 @@ def lines_at(*hours: int) -> list[GuardedCrontabLine]:
         pytest.param(YESTERDAY + 2, 3, [5], False, id="missed at its old time"),
         pytest.param(YESTERDAY + 4, 1, [5], False, id="moved earlier, which skipped a day"),
         pytest.param(YESTERDAY + 5, 1, [5], False, id="moved away from its child's time"),
+        pytest.param(YESTERDAY + 6, 3, [3], True, id="child is due at the new time"),
         pytest.param(3, 3, [5], False, id="ran at its new time"),
     ],
 )
@@ -37,3 +39,15 @@ def test_only_todays_run_stands_in_for_a_moved_one(ran_at, due_at, child_hours, 
     parent = JobHistory(("dump", "default"), (JobHistoryEntry("run", "done", "a", 1, tick_ms, tick_ms),))
     found_ms = moved_run_ms(parent, lines_at(due_at), lines_at(*child_hours), MIDNIGHT_MS + due_at * HOUR_MS)
     assert found_ms == (tick_ms if counts else None)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "ran_at_ms"), [(MANUAL_NONCE_PREFIX, 2 * HOUR_MS), ("", -21 * HOUR_MS + 60_000)]
+)
+def test_manual_or_slightly_delayed_run_shows_no_move(prefix, ran_at_ms):
+    """The line is due at 3:00, and yesterday's call may have come a minute late."""
+    tick_ms = MIDNIGHT_MS + ran_at_ms
+    parent = JobHistory(
+        ("dump", "default"), (JobHistoryEntry(f"{prefix}run", "done", "a", 1, tick_ms, tick_ms),)
+    )
+    assert moved_run_ms(parent, lines_at(3), lines_at(3), MIDNIGHT_MS + 3 * HOUR_MS) is None

@@ -261,6 +261,13 @@ async def test_lock_goes_to_the_earliest_call_whose_guard_is_woken_at_once(node)
     assert [await node.ask(run) for run in (second, first)] == [Obstacle("waiting for index on a"), None]
 
 
+async def test_ticket_that_arrives_before_its_run_holds_the_lock(node):
+    """The history is a separate record."""
+    rival = RunRecord("dump", "new", RunState.RUNNING, "b", "default", 1, clock.wall_ms())
+    node.history.tickets.open(rival, JobSettings(LOCKED), is_waiting=False)
+    assert await node.ask(node.claim("index", LOCKED)) == BEHIND_DUMP
+
+
 async def test_run_does_not_wait_for_the_lock_of_its_enclosing_run(node):
     """That would be a deadlock."""
     holder = node.claim_on_b("dump", LOCKED)

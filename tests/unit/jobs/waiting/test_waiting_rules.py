@@ -6,21 +6,25 @@ from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.jobs.waiting.rules import (
     ParentState,
     find_cancellation,
+    is_expired_rerun,
     latest_due_ms,
     nearer_run_ms,
     scheduled_parent_state,
     unscheduled_parent_state,
 )
+from leader.model.gap import DEFAULT_GAP_MS, MAX_CLOCK_LAG_MS, late_nonce_prefix
 from leader.model.gap import LINE_NONCE_PREFIX as LINE
 from leader.model.gap import MANUAL_NONCE_PREFIX as MANUAL
-from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
+from leader.model.run_details import RunTicket
 from leader.model.runs import RunRecord
 from leader.model.schedule import Schedule
+from leader.model.stop_causes import CANCELLED_WAIT_CODE
 
 DUE_MS = 20_000 * DAY_MS
+GAP_S, LAG_S = DEFAULT_GAP_MS // 1000, MAX_CLOCK_LAG_MS // 1000
 LATE = late_nonce_prefix(5 * MINUTE_MS)
 MIDNIGHT = Schedule("0 0 * * *", minutes=1, hours=1)
 
@@ -77,6 +81,10 @@ def test_conditional_line_has_no_due_run():
         ([run("failed", -60, duration_s=70), run("skipped", 1)], "FAILED"),
         ([run("running", -600), run("done", -300, MANUAL), run("skipped", 1)], "RUNNING"),
         ([run("skipped", 1)], "UNKNOWN"),
+        ([run("done", -LAG_S)], "SUCCEEDED"),
+        ([run("done", -60, duration_s=60 - LAG_S), run("skipped", 1)], "SUCCEEDED"),
+        ([run("done", -60, duration_s=70), run("skipped", 1), run("failed", 60)], "SUCCEEDED"),
+        ([run("running", -600), run("interrupted", -60, duration_s=70), run("skipped", 1)], "RUNNING"),
     ],
 )
 def test_scheduled_parent_is_judged_by_its_due_run_or_a_later_one(runs, expected):
@@ -91,6 +99,8 @@ def test_scheduled_parent_is_judged_by_its_due_run_or_a_later_one(runs, expected
         (run("done", -500, LINE), "UNKNOWN"),
         (run("done", -5, LINE), "FAILED"),
         (run("done", -999, duration_s=50), "UNKNOWN"),
+        (run("done", -990, duration_s=50), "UNKNOWN"),
+        (run("failed", -GAP_S), "UNKNOWN"),
         (run("running", -500), "RUNNING"),
         (run("failed", -500), "UNKNOWN"),
         (run("failed", -500, duration_s=510), "FAILED"),
@@ -113,6 +123,10 @@ def test_unscheduled_parent_must_have_succeeded_since_its_child(last_run, expect
         ("", run("done", 9, MANUAL), True),
         ("", run("failed", 9, MANUAL), False),
         ("", run("done", -9, MANUAL, 20), False),
+        ("", run("done", 0, MANUAL), False),
+        ("", run("done", -1), False),
+        ("", run("stopped", 60)._replace(code=CANCELLED_WAIT_CODE), False),
+        (LATE, run("done", -60), False),
         (LATE, run("done", 1), True),
         (LATE, run("interrupted", 1), False),
         (MANUAL, run("done", 60), False),
@@ -138,3 +152,62 @@ def test_unused_success_does_not_hide_an_unscheduled_parents_latest_run(state):
     """The child is new."""
     parent = history(run("done", -86_400), run(state, 1))
     assert unscheduled_parent_state(parent, history(), DUE_MS) is ParentState[state.upper()]
+
+
+@pytest.mark.parametrize(
+    ("later_run", "expected"),
+    [
+        (run("skipped", 0), "SUCCEEDED"),
+        (run("running", GAP_S), "SUCCEEDED"),
+        (run("running", GAP_S - 1), "RUNNING"),
+    ],
+)
+def test_only_a_start_within_the_gap_outdates_an_unscheduled_parents_success(later_run, expected):
+    """Two timers fire in any order, but a frequent parent must not starve its child."""
+    parent = history(run("done", -500), later_run)
+    assert unscheduled_parent_state(parent, history(), DUE_MS) is ParentState[expected]
+
+
+def test_success_that_the_child_has_just_used_does_not_count_again():
+    """Both jobs are frequent."""
+    parent, child = history(run("done", -10)), history(run("done", -5))
+    assert unscheduled_parent_state(parent, child, DUE_MS) is ParentState.UNKNOWN
+
+
+def test_latest_due_run_of_a_frequent_line_is_the_last_of_the_hour():
+    """The line is due in the first three minutes of the day."""
+    line = GuardedCrontabLine("job", schedule=Schedule("0-2 0 * * *", minutes=0b111, hours=1))
+    assert latest_due_ms([line], DUE_MS + 10 * MINUTE_MS) == DUE_MS + 2 * MINUTE_MS
+
+
+@pytest.mark.parametrize(
+    ("later_run", "counts"),
+    [
+        (run("done", 0), False),
+        (run("done", 58), True),
+        (run("done", 240), True),
+        (run("done", 300), False),
+        (run("done", 60, MANUAL), False),
+    ],
+)
+def test_parents_next_run_counts_only_if_it_is_nearer_than_its_due_run(later_run, counts):
+    """That one was due five minutes before the child. A call may be slightly early."""
+    found_ms = nearer_run_ms(history(later_run), DUE_MS - 5 * MINUTE_MS, DUE_MS)
+    assert found_ms == (later_run.tick_ms if counts else None)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "rerun_ms", "other", "is_expired"),
+    [
+        pytest.param(LATE, MINUTE_MS - 1, run("interrupted", 1), True, id="past its limit"),
+        pytest.param(LATE, MINUTE_MS, run("interrupted", 1), False, id="at its limit"),
+        pytest.param(LATE, 0, run("interrupted", 1), False, id="no limit"),
+        pytest.param("", 1, run("interrupted", 1), False, id="first start"),
+        pytest.param(LATE, 1, run("skipped", 1), False, id="nothing started"),
+        pytest.param(LATE, 1, run("interrupted", -600), False, id="start of another time"),
+    ],
+)
+def test_only_a_repeated_run_expires_while_it_waits(prefix, rerun_ms, other, is_expired):
+    """A minute has passed. The late start of a missed run keeps waiting."""
+    waiting, ticket = run("running", 0, prefix), RunTicket(rerun_ms=rerun_ms)
+    assert is_expired_rerun(history(waiting, other), waiting, ticket, DUE_MS + MINUTE_MS) == is_expired
