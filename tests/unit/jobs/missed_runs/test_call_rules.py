@@ -12,6 +12,7 @@ from leader.jobs.missed_runs.call_rules import (
     check_history,
     has_run_from_former_line,
     is_confirmed,
+    is_false_miss,
 )
 from leader.jobs.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS, LINE_NONCE_PREFIX
@@ -24,6 +25,7 @@ from leader.model.schedule import TimeZone
 from leader.problems.problem_rules import find_problems
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 from tests.unit.alerts.test_engine import NIGHT, SYNC, sent
+from tests.unit.jobs.missed_runs.states import DUE_MS, MOVED, OTHER, PAY, at, node
 
 EMPTY, NOW_MS = JobHistory(("pay", "default")), START_MS + HOUR_MS
 
@@ -296,3 +298,121 @@ def test_line_without_its_guard_on_the_leader_is_a_former_line():
         node_with("a", []), unguarded_periods={CONVERTED.job_key: UnguardedPeriod(START_MS, None)}
     )
     assert has_run_from_former_line(CONVERTED.job_key, START_MS, node_with("b", [CONVERTED]), leader)
+
+
+@pytest.mark.parametrize(
+    ("own", "minute", "is_false"),
+    [
+        pytest.param(node("b", PAY), 0, False, id="on time"),
+        pytest.param(node("b", PAY), 0.74, False, id="late within the gap"),
+        pytest.param(node("b", PAY), 0.75, True, id="later"),
+        pytest.param(node("b", PAY, MOVED), 5, False, id="a second line is due"),
+        pytest.param(node("b"), 5, False, id="no line"),
+        pytest.param(node("b", PAY, is_stale=True), 5, False, id="stale scan"),
+        pytest.param(node("b", replace(PAY, is_predictable=False)), 5, False, id="random delay"),
+        pytest.param(node("b", PAY, clock_stepped_ms=at(4)), 5, False, id="clock step"),
+        pytest.param(
+            node("b", replace(PAY, zone=TimeZone("Test", 0, ((at(60), HOUR_MS),)))), 5, False, id="DST"
+        ),
+    ],
+)
+def test_call_is_no_miss_if_its_job_was_surely_not_due(own, minute, is_false):
+    """A user or a script has made such a call. The job is due at 02:00."""
+    assert is_false_miss(PAY.job_key, at(minute), own, leader=None) is is_false
+
+
+CONDITIONAL = replace(PAY, guard=CronGuardCommand.IS_LEADER, is_claiming=True, is_predictable=False)
+ASKING = replace(PAY, guard=CronGuardCommand.IS_LEADER)
+
+
+@pytest.mark.parametrize(
+    ("own", "leader", "is_false"),
+    [
+        pytest.param(node("b", PAY, changed_ms=at(-9)), node("a", MOVED), True, id="deployed here"),
+        pytest.param(node("b", PAY), node("a", MOVED, changed_ms=at(-9)), True, id="deployed there"),
+        pytest.param(node("b", PAY), node("a", MOVED, changed_ms=at(-10)), False, id="deploy is stuck"),
+        pytest.param(node("b", PAY), node("a", changed_ms=at(-1)), False, id="leader without lines"),
+        pytest.param(node("b", PAY), node("a", PAY, changed_ms=at(-1)), False, id="same line"),
+        pytest.param(
+            node("b", PAY), node("a", PAY, changed_ms=at(-0.9)), True, id="cron may not have it yet"
+        ),
+        pytest.param(node("b", PAY, MOVED), node("a", PAY, changed_ms=at(-1)), True, id="one of two lines"),
+        pytest.param(node("b", PAY), node("a", PAY, ASKING), True, id="a second line only asks"),
+        pytest.param(node("b", PAY, CONDITIONAL), node("a", PAY), True, id="a test may have failed there"),
+        pytest.param(
+            node("a", CONDITIONAL), node("a", CONDITIONAL), False, id="the test passed on the leader"
+        ),
+        pytest.param(node("b", OTHER, changed_ms=at(-0.9)), node("a", OTHER), True, id="just replaced"),
+        pytest.param(node("b", OTHER, changed_ms=at(-1)), node("a", OTHER), False, id="timer"),
+        pytest.param(node("b", changed_ms=at(0)), node("a", OTHER), False, id="crontab has vanished"),
+        pytest.param(node("b", OTHER, changed_ms=at(0)), node("a", PAY), False, id="replaced only here"),
+    ],
+)
+def test_call_is_no_miss_while_the_leader_may_have_another_version_of_the_line(own, leader, is_false):
+    """The call is at 02:00, and a deploy may take ten minutes."""
+    assert is_false_miss(PAY.job_key, DUE_MS, own, leader) is is_false
+
+
+@pytest.mark.parametrize(
+    ("lines", "had_line", "in_crontab"), [([PAY], False, True), ([], True, True), ([], False, False)]
+)
+def test_checked_miss_belongs_to_a_cron_job_if_it_has_or_had_a_line(lines, had_line, in_crontab):
+    """The call may have come before the first scan had ended."""
+    miss = replace(miss_at(DUE_MS), in_crontab=had_line)
+    checked = check_crontabs(miss, {"b": node("b", *lines)})
+    assert checked == replace(miss, needs_crontab_check=False, in_crontab=in_crontab)
+
+
+def test_call_is_no_miss_if_any_node_ran_the_job_without_its_guard():
+    """An alert would invite a second run."""
+    unguarded = replace(node("c"), unguarded_periods={PAY.job_key: UnguardedPeriod(at(-1))})
+    assert check_crontabs(miss_at(DUE_MS), {"b": node("b", PAY), "c": unguarded}) is None
+
+
+@pytest.mark.parametrize(
+    ("own_lines", "nonce", "leader"),
+    [
+        pytest.param([PAY], f"{LINE_NONCE_PREFIX}1", node("a"), id="protected line"),
+        pytest.param([], "once", node("a"), id="leader once"),
+        pytest.param([], f"{LINE_NONCE_PREFIX}1", NodeCronSnapshot("a"), id="leader without a scan"),
+        pytest.param([], f"{LINE_NONCE_PREFIX}1", node("c"), id="unknown leader"),
+    ],
+)
+def test_line_that_the_leader_lacks_excuses_only_a_personal_call(own_lines, nonce, leader):
+    """The leader must also be known to lack it."""
+    miss = miss_at(DUE_MS)
+    miss = replace(miss, run=replace(miss.run, nonce=nonce))
+    assert check_crontabs(miss, {"b": node("b", *own_lines), leader.node: leader})
+
+
+@pytest.mark.parametrize(
+    ("since_ms", "until_ms", "is_missed"), [(START_MS, START_MS + 1, False), (START_MS - 1, START_MS, True)]
+)
+def test_timed_disable_excuses_calls_from_its_start_until_before_its_end(since_ms, until_ms, is_missed):
+    """At its end, the job is due again."""
+    disable = JobDisableRecord(since_ms, until_ms, "", "root", "a")
+    assert bool(check_history(miss_at(START_MS), EMPTY, disable, NOW_MS)) == is_missed
+
+
+@pytest.mark.parametrize(
+    ("changes", "trimmed_ms_before", "is_missed"),
+    [
+        ({}, DEFAULT_GAP_MS, True),
+        ({}, DEFAULT_GAP_MS - 1, False),
+        ({"gap_ms": HOUR_MS}, DEFAULT_GAP_MS, True),
+        ({"repeats_ms": START_MS - HOUR_MS}, HOUR_MS, False),
+    ],
+)
+def test_miss_needs_a_history_that_reaches_back_to_the_leaders_call(changes, trimmed_ms_before, is_missed):
+    """That may have come up to 45 s earlier, or in the first pass of a repeated hour."""
+    history = replace(EMPTY, trimmed_ms=START_MS - trimmed_ms_before)
+    assert bool(check_history(replace(miss_at(START_MS), **changes), history, None, NOW_MS)) == is_missed
+
+
+@pytest.mark.parametrize(("needs_history_check", "is_recorded"), [(True, False), (False, True)])
+def test_miss_without_crontabs_is_confirmed_after_ten_minutes_only_by_the_history(
+    needs_history_check, is_recorded
+):
+    """No wait replaces the read from a majority."""
+    miss = replace(miss_at(START_MS), needs_history_check=needs_history_check)
+    assert is_confirmed(miss, EMPTY, START_MS + DRIFT_PERIOD_MS) == is_recorded

@@ -5,10 +5,14 @@ from dataclasses import replace
 import pytest
 
 from leader.base.durations import HOUR_MS, MINUTE_MS
+from leader.base.steps import run_at_once
 from leader.jobs.cron_failover.call_pattern import JobCallPattern
 from leader.jobs.cron_failover.waiting_calls import SharedCallRule, WaitingCall
 from leader.jobs.history.records import record_key
-from leader.model.inventory import DRIFT_MINUTES
+from leader.jobs.missed_runs.ignored_lines import with_ignored_lines
+from leader.jobs.missed_runs.line_history import LineHistory
+from leader.model.inventory import DRIFT_MINUTES, CrontabInventory, CrontabIssue
+from leader.model.node_cron import NodeCronSnapshot
 from tests.simulation.alert_cluster import CronEntry
 from tests.support.broken_crontabs import (
     SECOND_SHELL,
@@ -18,6 +22,7 @@ from tests.support.broken_crontabs import (
     cluster_with_file,
     forget_earlier_scans,
 )
+from tests.unit.jobs.missed_runs import states
 
 SYNC, PAY = CronEntry("sync", 1), CronEntry("pay", daily_at=4)
 """A new cluster is in minute 3, so `pay` has never run and is due next."""
@@ -146,3 +151,22 @@ def test_waiting_call_is_no_evidence_if_the_line_came_after_the_minute_began(ins
     shared_ms = minute_ms - MINUTE_MS
     call, pattern = WaitingCall("sync", minute_ms + 1000, shared_ms), JobCallPattern(shared_ms, shared_ms)
     assert SharedCallRule("default", own, caller).applies(call, pattern, is_running=False) is applies
+
+
+@pytest.mark.parametrize(
+    ("ignored", "interrupted", "jobs", "counts"),
+    [
+        pytest.param([states.PAY], {}, states.history(-60), True, id="cron has run it"),
+        pytest.param([states.PAY], {}, states.history(-60, in_crontab=False), False, id="a timer has run it"),
+        pytest.param([], {states.PAY: states.LONG_AGO_MS}, {}, True, id="vanished from the file"),
+    ],
+)
+def test_stopped_line_counts_if_the_node_or_the_history_shows_that_cron_ran_it(
+    ignored, interrupted, jobs, counts
+):
+    """A node without a scan is left as it is."""
+    inventory = CrontabInventory(ignored_files=(CrontabIssue("malformed"),), ignored_lines=tuple(ignored))
+    leader = NodeCronSnapshot("a", inventory=inventory, interrupted_lines=interrupted)
+    state = states.state_at(2, leader, NodeCronSnapshot("b"), jobs=jobs)
+    nodes = run_at_once(with_ignored_lines(state, "default", LineHistory({}))).inventories
+    assert (nodes["a"].lines(), nodes["b"]) == ([states.PAY] * counts, NodeCronSnapshot("b"))

@@ -311,6 +311,7 @@ def test_line_history_record_holds_max_lines_and_ignores_unknown_data() -> None:
     reader.receive(writer.records["default"])
     assert reader["default"] == history
     lines = {"a" * 16: [1, None, 0, "new"], "b" * 16: {"new": 1}, "new": [1, None, 0]}
+    lines |= {character * 16: [1, None, 0] for character in 'é"'}
     decoded = LINE_HISTORY_SCHEMA.decode({"updated_ms": 2, "lines": lines, "new": 1})
     assert decoded == LineHistory({"a" * 16: RememberedLine(1)}, 2)
 
