@@ -1,5 +1,7 @@
 """A planned hand-over waits for a due `is-leader` line, and until second 45 if its run has no start."""
 
+import asyncio
+import logging
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -21,12 +23,14 @@ SHORT, LONG = {*range(10), *range(57, 60)}, {*range(45), *range(57, 60)}
 def waiting_seconds(monkeypatch):
     """Provide a function that returns the seconds of a minute in which a leader's hand-over must wait."""
 
-    def measure(line=SYSTEM, run=None, *, is_disabled=False, is_cron_running=True, has_service=False):
+    def measure(
+        line=SYSTEM, run=None, *, is_disabled=False, is_cron_running=True, has_service=False, leads=True
+    ):
         state, minute = run or ("done", -5)
         at_ms = START_MS + minute * MINUTE_MS
         runs = JobHistory(line.job_key).with_runs([JobHistoryEntry("run", state, "b", 1, at_ms, at_ms)])
         elector = SimpleNamespace(
-            settings=SimpleNamespace(preempt=False), lease_ns=60 * SECOND_NS, leads=bool
+            settings=SimpleNamespace(preempt=False), lease_ns=60 * SECOND_NS, leads=lambda _now: leads
         )
         guards = SimpleNamespace(of=lambda _: [SimpleNamespace(stops_on_drain=has_service)])
         monitor = HandoverBlackoutMonitor(
@@ -68,7 +72,7 @@ def test_disabled_line_and_line_that_asks_get_the_short_wait(waiting_seconds):
 )
 def test_other_lines_delay_no_hand_over(waiting_seconds, line):
     """None of them has started in this minute."""
-    assert waiting_seconds(line) == set()
+    assert waiting_seconds(line) == waiting_seconds(line, has_service=True) == set()
 
 
 def test_dead_cron_delays_no_hand_over(waiting_seconds):
@@ -100,6 +104,8 @@ async def test_only_preempting_elections_learn_of_the_next_window(monkeypatch):
     monitor = HandoverBlackoutMonitor(driver, SimpleNamespace(current=node(IS_LEADER)), history=None)
     await monitor.run(SimpleNamespace(poll=poll_once))
     assert events == {"default": PreemptionDeferred(57 * SECOND_NS, 70 * SECOND_NS)}
+    monitor.release_electors()
+    assert events == {"default": PreemptionDeferred(50 * SECOND_NS, 50 * SECOND_NS)}
 
 
 async def test_wait_for_blackouts_ends_after_the_longest_window(monkeypatch):
@@ -109,3 +115,32 @@ async def test_wait_for_blackouts_ends_after_the_longest_window(monkeypatch):
     monkeypatch.setattr("leader.jobs.cron_failover.blackout_monitor.POLL_INTERVAL_S", 0)
     await wait_for_blackouts(lambda election: checks.append(election) or True, ["default"])
     assert len(checks) == 68
+
+
+@pytest.mark.usefixtures("virtual_clock")
+async def test_wait_for_blackouts_ends_with_the_last_window():
+    """One election has none."""
+    loop, ends_s = asyncio.get_running_loop(), {"default": 0, "reports": 2}
+    await wait_for_blackouts(lambda election: loop.time() < ends_s[election], ends_s)
+    assert loop.time() == pytest.approx(2, abs=0.06)
+
+
+def test_follower_delays_no_hand_over(waiting_seconds):
+    """It has no leadership to give up."""
+    assert waiting_seconds(leads=False) == set()
+
+
+def test_line_that_follows_a_test_gets_the_short_wait(waiting_seconds):
+    """The test may have failed, so that no run is expected."""
+    assert waiting_seconds(replace(SYSTEM, is_predictable=False)) == SHORT
+
+
+def test_each_window_is_logged_once(waiting_seconds, caplog):
+    """The minute has the end of one window and the start of the next."""
+    caplog.set_level(logging.INFO, logger="leader")
+    waiting_seconds(replace(IS_LEADER, file="/etc/cron.d/app", number=3))
+    assert caplog.messages == [
+        f"the hand-over waits until {clock.utc_iso(START_MS + end_ms)}, "
+        "because the `is-leader` line at /etc/cron.d/app:3 is due"
+        for end_ms in (10_000, 70_000)
+    ]

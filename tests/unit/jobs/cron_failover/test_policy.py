@@ -1,12 +1,14 @@
 """The timing and ranking rules for leadership that follows cron. The simulation covers the blockers."""
 
+from dataclasses import replace
+
 import pytest
 
 from leader.base.durations import SECOND_NS
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import CandidateNode
 from leader.election.rules.successors import PreemptionPolicy, SuccessorSelector
-from leader.jobs.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved
+from leader.jobs.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved, OperatorChoseThisNode
 from leader.model.cron_readiness import (
     CronHandoverBlock,
     CronHandoverBlockReason,
@@ -223,3 +225,145 @@ def test_blocker_is_reported_only_by_a_leader_whose_hand_over_is_due(
     policy.observe(CronReadinessObserved(CronReadiness.NO_DAEMON), term, 0)
     blocker = policy.report(term, 0, second * SECOND_NS).blocker
     assert blocker == (CronHandoverBlockReason.NO_SUCCESSOR if is_reported else None)
+
+
+def see(policy, second, *others, holder=None):
+    """Read a registry in which these nodes, given by name, have a working cron. The first ranks highest."""
+    now = second * SECOND_NS
+    nodes = tuple(candidate(name, READY, now, priority=100 - index) for index, name in enumerate(others))
+    policy.on_registry(nodes, holder, now)
+
+
+def propose(policy, second, state, term=1, led_since_s=0, **observed):
+    """Pass on the local cron's state, and return the proposed successor."""
+    event = CronReadinessObserved(state, **observed)
+    proposal = policy.on_event(event, term, led_since_s * SECOND_NS, second * SECOND_NS)
+    return proposal and proposal.successor
+
+
+@pytest.fixture
+def failed(policy):
+    """Provide the policy at second 30: cron has been dead, and b and c have been ready, since second 0."""
+    propose(policy, 0, CronReadiness.NO_DAEMON)
+    for second in range(0, 31, 5):
+        see(policy, second, "b", "c")
+    return policy
+
+
+@pytest.mark.parametrize(("unsuitable", "successor"), [("", "b"), ("b", "c"), ("bc", "b")])
+def test_node_that_cannot_run_the_services_takes_over_only_if_no_other_can(failed, unsuitable, successor):
+    """The jobs must run in any case."""
+    assert propose(failed, 30, CronReadiness.NO_DAEMON, unsuitable_nodes=frozenset(unsuitable)) == successor
+
+
+def test_follower_proposes_no_hand_over(failed):
+    """Its pin of an earlier term does not matter."""
+    failed.memory.pinned_term = 7
+    assert propose(failed, 30, CronReadiness.NO_DAEMON, term=0) is None
+
+
+@pytest.mark.parametrize(("holder", "successor"), [("b", "b"), ("a", None)])
+def test_registry_shows_whether_the_next_hand_over_must_back_off(failed, holder, successor):
+    """This node leads again from second 31. Without a backoff, only the grace period applies."""
+    propose(failed, 30, CronReadiness.NO_DAEMON)
+    for second in (31, 35, 40):
+        see(failed, second, "b", "c", holder=LeaseHolder(holder, "", 2))
+    assert propose(failed, 40, CronReadiness.NO_DAEMON, term=3, led_since_s=31) == successor
+
+
+@pytest.mark.parametrize(("chosen_s", "successor"), [(12, None), (11, "b")])
+def test_operators_choice_pins_a_term_that_begins_within_a_lease_and_the_grace_period(
+    failed, chosen_s, successor
+):
+    """The message arrives while this node still follows."""
+    failed.on_event(OperatorChoseThisNode(), 0, 0, chosen_s * SECOND_NS)
+    propose(failed, chosen_s, CronReadiness.NO_DAEMON, term=0)
+    assert propose(failed, 30, CronReadiness.NO_DAEMON) == successor
+
+
+@pytest.mark.parametrize(
+    ("fault", "state", "has_recovered"),
+    [
+        (CronReadiness.NO_DAEMON, CronReadiness.READY, True),
+        (CronReadiness.NO_DAEMON, CronReadiness.UNKNOWN, False),
+        (CronReadiness.SILENT, CronReadiness.UNKNOWN, True),
+    ],
+)
+def test_recovery_ends_the_last_rank_and_the_operators_pin(failed, fault, state, has_recovered):
+    """Without a scan, a cron that calls again is unknown and never ready. Neither state is a fault."""
+    failed.on_event(OperatorChoseThisNode(), 1, 0, 30 * SECOND_NS)
+    propose(failed, 30, fault)
+    propose(failed, 30, state)
+    assert (failed.ranks_last(30 * SECOND_NS), failed.memory.pinned_term) == (not has_recovered,) * 2
+    assert (failed.has_fault(), failed.handover_at(0)) == (False, None)
+
+
+def test_grace_period_begins_with_the_fault_and_not_with_the_agent(policy):
+    """The state is unknown until the first scan."""
+    propose(policy, 0, CronReadiness.UNKNOWN)
+    propose(policy, 20, CronReadiness.NO_DAEMON)
+    assert policy.handover_at(0) == 29 * SECOND_NS
+
+
+@pytest.mark.parametrize(("led_since_s", "due_s"), [(0, 10), (45, 55)])
+def test_silent_cron_has_no_grace_period_except_for_the_first_lease_of_a_term(policy, led_since_s, due_s):
+    """The previous leader's cron may have missed the run too."""
+    propose(policy, 50, CronReadiness.SILENT, term=0)
+    assert policy.handover_at(led_since_s * SECOND_NS) == due_s * SECOND_NS
+
+
+@pytest.mark.parametrize(("seen_s", "ranks_last"), [(59, True), (0, False)])
+def test_one_live_node_with_a_better_cron_makes_this_one_rank_last(policy, seen_s, ranks_last):
+    """Node b is no better. No new observation is needed."""
+    propose(policy, 0, CronReadiness.NO_DAEMON)
+    nodes = candidate("b", LAST, 60 * SECOND_NS), candidate("c", READY, seen_s * SECOND_NS)
+    policy.update_candidates(nodes, 60 * SECOND_NS)
+    assert policy.ranks_last(60 * SECOND_NS) == ranks_last
+
+
+def test_last_rank_is_renewed_only_halfway(failed):
+    """Each change is written to a file."""
+    see(failed, 59, "b")
+    assert failed.memory.ranks_last_until == 90 * SECOND_NS
+
+
+def test_fault_is_that_of_the_named_node(policy):
+    """An unknown node has none."""
+    policy.update_candidates((candidate("b", READY, 0), candidate("c", LAST, 0)), 0)
+    assert [policy.fault_of(name) for name in "bcd"] == [None, CronReadiness.NO_LINES, None]
+
+
+@pytest.mark.parametrize(("state", "silent_term"), [(CronReadiness.SILENT, 7), (CronReadiness.NO_DAEMON, 0)])
+def test_only_a_hand_over_for_silent_cron_is_published_for_ten_minutes(failed, state, silent_term):
+    """The other nodes then make none for the same reason."""
+    assert propose(failed, 30, state, term=7, callers=frozenset("c"))
+    assert [failed.report(0, 0, s * SECOND_NS).silent_term for s in (629, 630)] == [silent_term, 0]
+
+
+@pytest.mark.parametrize(
+    ("state", "is_limited"),
+    [(CronReadiness.SILENT, True), (CronReadiness.READY, True), (CronReadiness.NO_DAEMON, False)],
+)
+def test_rate_limit_blocks_only_a_present_or_future_silence(failed, state, is_limited):
+    """A stopped daemon is direct evidence. Another node's term is not published again."""
+    other = candidate("b", replace(READY, silent_term=7), 30 * SECOND_NS)
+    failed.update_candidates((other,), 30 * SECOND_NS)
+    failed.observe(CronReadinessObserved(state, callers=frozenset("b")), 8, 30 * SECOND_NS)
+    block = failed.handover_block(8, 0, 30 * SECOND_NS)
+    assert block == (CronHandoverBlock(CronHandoverBlockReason.RATE_LIMIT) if is_limited else None)
+    assert failed.report(8, 0, 30 * SECOND_NS).silent_term == 0
+
+
+def test_rate_limit_counts_from_the_first_report_of_a_term(policy):
+    """Its repetitions must not extend the limit."""
+    assert handover_s(policy, CronReadiness.SILENT, range(0, 700, 10), replace(READY, silent_term=7)) == 600
+
+
+@pytest.mark.parametrize(
+    ("state", "seen_s"), [(CronReadiness.NO_DAEMON, 60), (CronReadiness.SILENT, 0)], ids=["not ready", "dead"]
+)
+def test_caller_is_no_successor_if_it_is_dead_or_the_fault_needs_a_ready_node(policy, state, seen_s):
+    """The state of its cron is unknown."""
+    propose(policy, 0, state)
+    policy.update_candidates((candidate("b", None, seen_s * SECOND_NS),), 60 * SECOND_NS)
+    assert propose(policy, 60, state, callers=frozenset("b"), external_jobs={"sync": ("b",)}) is None
