@@ -1,6 +1,7 @@
 """What the monitor tells the services' policy, and how it carries out the result. The policy is scripted."""
 
 import asyncio
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -210,3 +211,27 @@ async def test_each_failure_is_logged_once(node, caplog):
         node.own = [report]
         node.monitor.update()
     assert caplog.messages == ["the service worker is failing on this node"] * 2
+
+
+async def test_service_that_a_drain_has_stopped_is_not_logged_as_failing(node, caplog):
+    """Its report has that state only for the sake of older agents."""
+    node.own = [replace(FAILING, is_drained=True)]
+    node.monitor.update()
+    assert caplog.messages == ["the service worker is stopped by a drain on this node"]
+
+
+async def test_pin_file_exists_only_while_a_service_is_pinned(node, tmp_path):
+    """The pin ends once the service has run."""
+    for services, files in (({"worker"}, [monitor.PIN_FILE_NAME]), ((), [])):
+        node.policy.next_pin = OperatorPin(7, frozenset(services))
+        node.monitor.update()
+        assert [path.name for path in tmp_path.iterdir()] == files
+
+
+async def test_election_keeps_its_policy_between_checks(node, monkeypatch):
+    """The policy has the timers."""
+    monkeypatch.setattr(monitor, "ServiceHandoverPolicy", lambda *_: Policy())
+    node.monitor.update()
+    node.own = []
+    node.monitor.update()
+    assert node.monitor.reports() == (WAITING,)

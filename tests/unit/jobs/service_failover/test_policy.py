@@ -44,6 +44,11 @@ class Node:
         observation = ServiceObservation(reports(self.own), candidates, remote, **self.observed)
         self.policy.observe(observation, now, wall_ms=self.second * 1000)
 
+    def observe_at(self, *seconds: int) -> None:
+        """Observe only in these seconds."""
+        for self.second in seconds:
+            self.observe()
+
     def run(self, seconds: int) -> tuple[int, str] | None:
         """Return the second and the successor of the first proposal within this time."""
         for self.second in range(self.second, self.second + seconds + 1):  # noqa: B020 - the clock
@@ -369,3 +374,148 @@ def test_leftover_process_counts_as_down_once_its_drain_is_over_but_causes_no_mo
     del node.observed["drain_phase"]
     assert node.run(100) is None
     assert (node.policy.reports["worker"].is_down, node.policy.reports["worker"].failed_ms) == (True, 100_000)
+
+
+LEFTOVER = {"state": RUNNING, "leftover": "celery (pid 7)"}
+STOPPING = {"term": 1, "drain_phase": DrainPhase.STOPPING_SERVICES}
+
+
+@pytest.mark.parametrize(
+    ("state", "observed", "is_pending"),
+    [
+        pytest.param(RUNNING, {"term": 1}, False, id="running"),
+        pytest.param(WAITING, {"term": 1}, True, id="waiting"),
+        pytest.param(FAILING, {"term": 1}, True, id="failing"),
+        pytest.param(LEFTOVER, STOPPING, True, id="leftover process"),
+        pytest.param(FAILING, {}, False, id="follower"),
+    ],
+)
+def test_policy_is_pending_only_on_a_leader_that_does_not_run_all_services(state, observed, is_pending):
+    """Elsewhere, time alone changes nothing."""
+    node = Node({"mailer": RUNNING, "worker": state})
+    node.observed = observed
+    node.observe()
+    assert node.policy.is_pending is is_pending
+
+
+@pytest.mark.parametrize(
+    ("own", "other"), [(worker(RUNNING), {}), ({}, worker(WAITING))], ids=["here", "on b"]
+)
+def test_policy_is_unused_a_minute_after_the_last_service(own, other):
+    """Its unit may only be restarting."""
+    node = Node(own, b=other)
+    node.observe_at(100)
+    node.own, node.others["b"] = {}, {}
+    node.observe_at(159)
+    assert not node.policy.is_unused
+    node.observe_at(160)
+    assert node.policy.is_unused
+
+
+@pytest.mark.parametrize(
+    ("own", "reason"),
+    [({"mailer": FAILING, "worker": FAILING}, "mailer is failing"), (worker(FAILING), "mailer is absent")],
+)
+def test_proposal_names_the_first_service_that_is_down_until_all_run(own, reason):
+    """The reason appears in the log and the history."""
+    node = Node(own, b={"mailer": WAITING, "worker": WAITING})
+    node.observe_at(0, 60)
+    assert node.policy.proposal.reason == f"the service {reason} on this node"
+    node.own = {"mailer": RUNNING, "worker": RUNNING}
+    node.observe()
+    assert node.policy.proposal is None
+
+
+@pytest.mark.parametrize(
+    ("own", "successor"), [(worker(FAILING), None), ({}, "d")], ids=["failing", "absent"]
+)
+def test_leader_counts_among_the_three_failing_nodes_only_if_it_has_the_service(own, successor):
+    """Its absence does not show that the service is broken."""
+    node = Node(own, b=worker(FAILING), c=worker(FAILING), d=worker(WAITING))
+    node.observe_at(0, 60)
+    assert getattr(node.policy.proposal, "successor", None) == successor
+
+
+def test_node_on_which_a_working_service_fails_is_no_target():
+    """The hand-over would trade one service for the other."""
+    node = Node({"worker": FAILING, "mailer": RUNNING}, b={"worker": WAITING, "mailer": FAILING})
+    node.observe_at(0, 30)
+    assert (node.policy.proposal, node.blocker) == (None, ServiceMoveBlockReason.NO_SUCCESSOR)
+
+
+def test_target_with_every_service_is_preferred_despite_a_forgiven_mark_and_a_lower_priority():
+    """Node b would have to hand over again."""
+    node = Node(
+        {"worker": FAILING, "zipper": FAILING}, b=worker(WAITING), c={"worker": WAITING, "zipper": FORGIVEN}
+    )
+    node.candidate_changes["c"] = {"priority": 1}
+    node.observe_at(0, 30)
+    assert node.policy.proposal.successor == "c"
+
+
+@pytest.mark.parametrize(("led_from_s", "pinned"), [(114, {"worker", "zipper"}), (115, set())])
+def test_operators_choice_pins_what_is_down_when_the_term_begins(led_from_s, pinned):
+    """That must be within a lease and 5 s. A service stays pinned until it runs, and no other is added."""
+    node = Node({"mailer": WAITING, "worker": FAILING, "zipper": FAILING})
+    node.observed = {}
+    node.policy.on_chosen(100 * SECOND_NS)
+    node.observe_at(100)
+    node.observed = {"term": 1}
+    node.observe_at(led_from_s)
+    assert node.policy.pin.services == pinned
+    node.own = {"mailer": FAILING, "worker": WAITING, "zipper": RUNNING}
+    node.observe()
+    assert node.policy.pin.services == pinned - {"zipper"}
+
+
+@pytest.mark.parametrize("interruption", [worker(RUNNING), {}], ids=["started", "disconnected"])
+def test_service_that_did_not_start_is_no_longer_failing_once_it_has_started_or_reconnected(interruption):
+    """Its `leader run` is then no longer frozen."""
+    node = Node(worker(WAITING))
+    node.observe_at(0, 60)
+    assert node.policy.reports["worker"].is_down
+    for own in (interruption, worker(WAITING)):
+        node.own = own
+        node.observe()
+        assert node.policy.reports == reports(node.own)
+
+
+@pytest.mark.parametrize(
+    ("state", "term"), [(RUNNING, 1), (WAITING, 0), (LEFTOVER, 0)], ids=["leader", "follower", "leftover"]
+)
+def test_report_of_a_service_that_does_what_it_should_never_changes(state, term):
+    """A service runs on the leader, and waits on a follower."""
+    node = Node(worker(state))
+    node.observed = {"term": term}
+    node.observe_at(0, 600)
+    assert node.policy.reports == reports(node.own)
+
+
+@pytest.mark.parametrize(
+    ("own", "holder", "forgivable"),
+    [
+        (worker(MARKED), "b", ["worker"]),
+        (worker(FORGIVEN), "b", []),
+        ({}, "b", []),
+        (worker(MARKED), "dead", []),
+    ],
+    ids=["marked", "already forgiven", "absent", "dead leader"],
+)
+def test_only_a_new_mark_is_forgiven_by_a_live_leaders_stable_run(own, holder, forgivable):
+    """A dead node's entry stays in the registry."""
+    node = Node(own, b=worker(STABLE), dead=worker(STABLE))
+    node.observed, node.candidate_changes["dead"] = {"holder": holder}, {"seen_at": 90 * SECOND_NS}
+    node.observe_at(100)
+    assert node.policy.forgivable_services() == forgivable
+
+
+@pytest.mark.parametrize(("seen_s", "forgivable"), [(105, []), (106, ["worker"])])
+def test_stable_run_must_be_reported_after_this_node_noticed_the_end_of_its_term(seen_s, forgivable):
+    """It was last observed leading at second 100, and following at 105."""
+    node = Node(worker(MARKED), b=worker(STABLE))
+    node.observe_at(100)
+    node.observed = {"holder": "b"}
+    node.observe_at(105)
+    node.candidate_changes["b"] = {"seen_at": seen_s * SECOND_NS}
+    node.observe_at(106)
+    assert node.policy.forgivable_services() == forgivable
