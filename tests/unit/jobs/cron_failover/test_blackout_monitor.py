@@ -87,7 +87,7 @@ def test_line_that_never_starts_leaves_time_for_the_hand_over_of_a_service(waiti
 
 
 async def test_only_preempting_elections_learn_of_the_next_window(monkeypatch):
-    """The periodic task passes it on."""
+    """The periodic task passes it on. It is empty after a release, and without an `is-leader` line."""
     monkeypatch.setattr(clock, "wall_ms", lambda: START_MS + 50_000)
     monkeypatch.setattr(clock, "now_ns", lambda: 50 * SECOND_NS)
     settings = {"default": SimpleNamespace(preempt=True), "other": SimpleNamespace(preempt=False)}
@@ -105,6 +105,8 @@ async def test_only_preempting_elections_learn_of_the_next_window(monkeypatch):
     await monitor.run(SimpleNamespace(poll=poll_once))
     assert events == {"default": PreemptionDeferred(57 * SECOND_NS, 70 * SECOND_NS)}
     monitor.release_electors()
+    assert events.pop("default") == PreemptionDeferred(50 * SECOND_NS, 50 * SECOND_NS)
+    HandoverBlackoutMonitor(driver, SimpleNamespace(current=node(LINE)), history=None).update_electors()
     assert events == {"default": PreemptionDeferred(50 * SECOND_NS, 50 * SECOND_NS)}
 
 

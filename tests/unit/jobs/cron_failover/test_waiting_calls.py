@@ -87,9 +87,9 @@ def test_many_waiting_calls_are_limited_and_announced_in_turn() -> None:
 def test_waiting_call_is_announced_repeatedly_for_a_limited_time() -> None:
     """A single lost message must not lose the run."""
     tracker = LocalCallTracker()
-    tracker.on_call(JobClaimRequest("job", "nonce", "a", "default", 0, 0, 0), leads=False)
+    tracker.on_call(request_at(0), leads=False)
     times = ANNOUNCE_AFTER_MS, ANNOUNCE_AFTER_MS + 1000, ANNOUNCE_UNTIL_MS, ANNOUNCE_UNTIL_MS + 1000
-    assert [len(tracker.take_waiting_calls(wall_ms)) for wall_ms in times] == [1, 1, 1, 0]
+    assert [len(tracker.take_waiting_calls(DUE_MS + ms)) for ms in times] == [1, 1, 1, 0]
 
 
 @pytest.mark.parametrize(
@@ -226,6 +226,7 @@ UNLOADED = replace(PAY, file="/etc/cron.d/pay")
         pytest.param(node("a"), node("b", clock_stepped_ms=at(-5)), False, False, id="clock step"),
         pytest.param(node("a", DELAYED, MOVED), node("b", DELAYED), False, True, id="not surely due"),
         pytest.param(node("a", PAY, changed_ms=DUE_MS), node("b", PAY), False, True, id="new line"),
+        pytest.param(node("a", PAY, changed_ms=DUE_MS + 1), node("b", PAY), False, False, id="too new"),
         pytest.param(node("a", NEAR_DST), node("b", NEAR_DST), False, False, id="DST"),
         pytest.param(
             node("a", replace(PAY, guard=CronGuardCommand.IS_LEADER)),

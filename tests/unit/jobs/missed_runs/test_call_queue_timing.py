@@ -179,7 +179,8 @@ async def test_eviction_refutes_only_a_miss_that_no_read_has_confirmed(
 )
 async def test_latest_call_decides_whether_a_miss_belongs_to_a_cron_job(follower, nodes, in_crontab):
     """The job had a line at its previous call."""
-    for follower.nodes in ({"b": node("b", PAY)}, nodes):
+    for at_call in ({"b": node("b", PAY)}, nodes):
+        follower.nodes = at_call
         follower.queue.on_call(SimpleNamespace(node="b", job_key=PAY.job_key))
     follower.miss(term=7)
     await asyncio.sleep(0.1)

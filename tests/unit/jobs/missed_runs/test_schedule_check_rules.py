@@ -89,6 +89,13 @@ def test_due_run_is_missed_unless_something_accounts_for_it(fields, expected):
     assert outcome(state_at(3, A, B, **fields)) == expected
 
 
+def test_job_under_another_name_excuses_the_oldest_of_several_runs():
+    """The leader has renamed the job, and has run it at 02:00 but not at 02:05."""
+    state = state_at(7, node("a", OTHER), node("b", PAY, MOVED), jobs=history(0, key=OTHER.job_key))
+    _, advanced = run_at_once(check_schedule(state, "default", BEFORE))
+    assert advanced.deferred == (DueRun("pay", at(5)),)
+
+
 def test_call_of_the_next_minute_does_not_account_for_a_run():
     """It is within the call timeout, but has a run of its own."""
     assert outcome(state_at(2, node("a", GuardedCrontabLine("pay")), jobs=history(1))) == MISSED
@@ -386,3 +393,21 @@ def test_forecast_covers_the_runs_that_a_check_will_record_or_defer(checker, nod
     """It does not wait for the call timeout, and records nothing."""
     found = run_at_once(checker.checker.will_find_miss(state_at(0, *nodes), "default", until_ms))
     assert (found, checker.recorded) == (expected, [])
+
+
+@pytest.mark.parametrize(
+    ("nodes", "is_observer", "expected"),
+    [
+        pytest.param([node("a")], True, RememberedLine(LONG_AGO_MS), id="neither candidates nor lines"),
+        pytest.param([node("a")], False, RememberedLine(LONG_AGO_MS, DUE_MS, at(-1)), id="removed"),
+        pytest.param([node("a"), B], True, RememberedLine(LONG_AGO_MS), id="a dead node has the line"),
+    ],
+)
+def test_observer_without_live_candidates_records_no_line_as_removed(nodes, is_observer, expected):
+    """The candidates may be in the middle of their replacement. A dead node's line is still checked."""
+    state = state_at(3, *nodes, dead="b")
+    if is_observer:
+        state = replace(state, view=replace(state.view, nodes=(replace(state.view.nodes[0], priority={}),)))
+    checker = Checker(remembered=RememberedLine(LONG_AGO_MS)).check(state)
+    assert checker.line_histories["default"].lines == {line_fingerprint(PAY): expected}
+    assert bool(checker.recorded) == (B in nodes)
