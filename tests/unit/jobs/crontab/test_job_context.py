@@ -118,3 +118,44 @@ def test_each_cron_passes_its_own_variables(tree, cron, names):
     environment = job_context(line_of(tree, "nobody", cron, "A=1\n")).environment
     assert environment.keys() == {"SHELL", "PATH", "HOME", *names}
     assert (environment["HOME"], environment["LOGNAME"]) == (NOBODY.pw_dir, "nobody")
+
+
+def test_ordinary_user_starts_a_run_without_changing_its_ids(monkeypatch):
+    """Only root may set the groups, even to the current ones."""
+    monkeypatch.setattr(os, "geteuid", lambda: NOBODY.pw_uid)
+    monkeypatch.setattr(subprocess, "Popen", lambda _command, **options: options)
+    options = JobContext(NOBODY, {}, 0o022, requires_home=False).start(["true"])
+    assert [options[name] for name in ("user", "group", "extra_groups")] == [None] * 3
+
+
+@pytest.mark.parametrize(
+    ("cron", "file", "user", "has_pam"),
+    [
+        (DEBIAN, "/etc/cron.d/jobs", "root", True),
+        (CRONIE, "/etc/cron.d/jobs", "root", False),
+        (CRONIE, "/etc/cron.d/jobs", "nobody", True),
+        (CRONIE, "/var/spool/cron/root", "root", True),
+        (BUSYBOX, "/etc/crontabs/root", "root", False),
+    ],
+)
+def test_pam_sets_the_umask_and_variables_except_for_roots_system_lines_under_cronie(
+    tree, cron, file, user, has_pam
+):
+    """BusyBox has no PAM at all."""
+    for name in ("cron", "crond"):
+        tree.write(PAM_UMASK, f"/etc/pam.d/{name}")
+    tree.write("PROXY=on\n", "/etc/environment")
+    local = line_of(tree, user, cron)
+    context = job_context(replace(local, guard=replace(local.guard, file=file)))
+    assert (context.umask, "PROXY" in context.environment) == (0o027 if has_pam else 0o022, has_pam)
+
+
+@pytest.mark.parametrize(("roots_shell", "shell"), [("/bin/ash", "/bin/ash"), ("", "/bin/sh")])
+def test_busybox_runs_every_line_with_roots_shell(tree, monkeypatch, roots_shell, shell):
+    """The user's own shell is often nologin."""
+    local, root = (
+        line_of(tree, "nobody", BUSYBOX),
+        pwd.struct_passwd(("root", "x", 0, 0, "", "/", roots_shell)),
+    )
+    monkeypatch.setattr(pwd, "getpwuid", {0: root}.get)
+    assert job_context(local).environment["SHELL"] == shell

@@ -4,20 +4,27 @@ import os
 import pwd
 import subprocess
 import sys
+import tempfile
+from dataclasses import replace
 from pathlib import Path
+from signal import SIGCHLD, SIGTERM
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from leader.errors import Refused
 from leader.guards.crontab_shell import current_user
 from leader.jobs.crontab import host
 from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
+from leader.jobs.crontab.execution import late_run, pam
 from leader.jobs.crontab.execution.job_context import job_context
 from leader.jobs.crontab.execution.mail import cron_mail
 from leader.jobs.crontab.execution.pam import check_account, session_umask
 from leader.jobs.crontab.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.model.job_status import JobStatus
 from tests.support.inventories import CrontabTree
+from tests.support.scheduler import scheduler_crontab
 from tests.unit.jobs.crontab.test_installed_cron import install
 from tests.unit.jobs.crontab.test_scanner import JOBS, SPOOL
 
@@ -215,3 +222,156 @@ def test_mail_is_sent_although_a_background_process_keeps_the_output_open(tree: 
     tree.write(f"0 0 * * * {USER} echo started; cat {tree.root}/mailed & {NEVER_CALLED}\n")
     assert run("DEBIAN") == (0, "")
     assert (tree.root / "mail").read_text().endswith("\n\nstarted\n")
+
+
+@pytest.mark.parametrize(
+    ("name", "arguments", "uid", "expected"),
+    [
+        ("cron", ["/usr/sbin/cron", "-f"], 0, True),
+        ("crond", [], 1000, True),
+        ("busybox", ["busybox", "crond", "-f"], 0, True),
+        ("busybox", ["busybox", "sh", "crond"], 0, False),
+        ("bash", ["cron"], 0, False),
+        ("cron", [], 1001, False),
+    ],
+)
+def test_process_is_from_cron_only_below_a_daemon_of_root_or_its_user(
+    monkeypatch, name, arguments, uid, expected
+):
+    """Any other user can give a process that name. This one runs as user 1000."""
+    daemon = SimpleNamespace(
+        name=lambda: name, cmdline=lambda: arguments, uids=lambda: SimpleNamespace(real=uid)
+    )
+    processes = {os.getpgrp(): SimpleNamespace(ppid=lambda: -1), -1: daemon}
+    monkeypatch.setattr(psutil, "Process", processes.get)
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    assert late_run.is_started_by_cron() == expected
+
+
+def test_process_whose_group_leader_has_exited_is_not_from_cron(monkeypatch):
+    """Its variables are then of unknown origin. No process has this ID."""
+    monkeypatch.setattr(os, "getpgrp", lambda: 2**30)
+    assert not late_run.is_started_by_cron()
+
+
+@pytest.fixture
+def run_late(tree, monkeypatch):
+    """Provide a function that runs a line in this process. It prints its option, and then `error`."""
+    install_mailer(tree, f"cat > {tree.root}/mail")
+
+    def run_late(local, code=0, *, is_silent=False):
+        def run_line(_local, option, _context):
+            if not is_silent:
+                os.write(1, f"{option}\n".encode())
+                os.write(2, b"error\n")
+            return code
+
+        monkeypatch.setattr(late_run, "run_line", run_line)
+        assert late_run.run_late_line(local, 60_000, inherits_from_cron=False) == code
+        mail = tree.root / "mail"
+        return mail.read_text().partition("\n\n")[2] if mail.exists() else None
+
+    return run_late
+
+
+def test_both_streams_are_mailed_and_then_restored(tree, run_late, capfd):
+    """The launcher's own messages must not go into a job's mail."""
+    line, descriptors = read_line(tree, DEBIAN), psutil.Process().num_fds()
+    assert run_late(line, 3) == "--late=60000\nerror\n"
+    os.write(1, b"next")
+    assert (capfd.readouterr(), psutil.Process().num_fds() <= descriptors) == (("next", ""), True)
+
+
+def test_no_mail_is_sent_without_output_or_recipient(tree, run_late, capfd):
+    """With an empty MAILTO, cron discards the output."""
+    assert run_late(read_line(tree, DEBIAN), 3, is_silent=True) is None
+    assert run_late(read_line(tree, DEBIAN, 'MAILTO=""\n'), 3) is None
+    assert capfd.readouterr() == ("", "")
+
+
+@pytest.mark.parametrize(("code", "is_mailed"), [(0, False), (3, True)])
+def test_line_with_option_n_is_mailed_only_after_a_failure(tree, run_late, monkeypatch, code, is_mailed):
+    """The option is cronie's."""
+    tree.write(f"0 0 * * * {USER} -n leader once report -- true\n")
+    monkeypatch.setattr(host, "detect_cron", lambda: CRONIE)
+    (line,) = read_job_lines(JOBS, JobStatus("report"))
+    assert bool(run_late(line, code)) == is_mailed
+
+
+def test_output_goes_to_a_terminal_instead_of_the_mail(tree, run_late, monkeypatch, capfd):
+    """An operator has started the launcher by hand."""
+    monkeypatch.setattr(os, "isatty", lambda _descriptor: True)
+    assert (run_late(read_line(tree, DEBIAN)), capfd.readouterr().out) == (None, "--late=60000\n")
+
+
+def test_run_is_refused_if_its_output_cannot_be_stored(tree, run_late, monkeypatch):
+    """The temporary directory is missing."""
+    line = read_line(tree, DEBIAN)
+    with monkeypatch.context() as patch:
+        patch.setattr(tempfile, "tempdir", str(tree.root / "missing"))
+        with pytest.raises(Refused, match="its output cannot be stored for the mail"):
+            run_late(line)
+
+
+@pytest.mark.parametrize(
+    ("uid", "cron", "users"), [(0, DEBIAN, [USER]), (0, BUSYBOX, []), (1000, DEBIAN, [])]
+)
+def test_account_is_checked_only_by_root_and_only_if_cron_uses_pam(
+    tree, run_late, monkeypatch, uid, cron, users
+):
+    """For any other caller, cron has just checked it."""
+    line, checked = read_line(tree, cron), []
+    monkeypatch.setattr(late_run, "check_account", lambda _root, _cron, user: checked.append(user))
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    run_late(line, is_silent=True)
+    assert checked == users
+
+
+def test_account_check_without_the_library_refuses_only_if_cron_uses_pam(tmp_path, monkeypatch):
+    """A cron without a PAM file was built without PAM."""
+    monkeypatch.setattr(pam, "LIBRARY", "libmissing.so")
+    check_account(tmp_path, DEBIAN, "app")
+    install(tmp_path, {"etc/pam.d/cron": ""})
+    with pytest.raises(Refused, match=r"PAM cannot check the account of app: libmissing\.so is missing"):
+        check_account(tmp_path, DEBIAN, "app")
+
+
+def test_late_run_of_a_scheduler_is_logged_with_its_jobs_name(tree, capfd):
+    """Its input arrives, and nothing is mailed."""
+    tree.write(f"SHELL=/bin/sh\n0 0 * * * {USER} cat; (exit 3); {NEVER_CALLED}%hello\n")
+    (line,) = read_job_lines(JOBS, JobStatus("report"))
+    line = replace(line, scheduler=scheduler_crontab(""))
+    assert late_run.run_late_line(line, 60_000, inherits_from_cron=False) == 3
+    assert capfd.readouterr().out == "report | hello\n"
+
+
+@pytest.mark.parametrize(
+    ("number", "is_running", "has_waiting_message", "expected"),
+    [
+        pytest.param(SIGTERM, True, False, ["poll", SIGTERM, "poll"], id="running job"),
+        pytest.param(SIGCHLD, True, False, ["poll", "poll"], id="exit of a child"),
+        pytest.param(SIGTERM, False, True, ["poll", "poll"], id="result not logged yet"),
+        pytest.param(SIGTERM, False, False, ["poll"], id="only a daemon is left"),
+    ],
+)
+def test_signal_goes_to_a_logged_run_or_ends_the_wait_for_its_daemon(
+    tree, monkeypatch, number, is_running, has_waiting_message, expected
+):
+    """The signal arrives at the first poll, and the output is closed at the second."""
+    events, output = [], SimpleNamespace(has_waiting_message=has_waiting_message)
+    call = SimpleNamespace(is_running=is_running, output=output, process=SimpleNamespace(returncode=0))
+    call.send_input, call.send_signal = str, events.append
+
+    def poll(_timeout_ms):
+        events.append("poll")
+        if len(events) == 1:
+            return bytes([number])
+        monitor.calls.clear()
+        return b""
+
+    monitor = SimpleNamespace(calls=[], poll=poll)
+    monkeypatch.setattr(late_run, "CallMonitor", lambda *_: monitor)
+    monkeypatch.setattr(late_run, "LoggedCall", lambda *_: call)
+    line = replace(read_line(tree, DEBIAN, "SHELL=/bin/sh\n"), scheduler=scheduler_crontab(""))
+    late_run.run_late_line(line, 60_000, inherits_from_cron=False)
+    assert events == expected

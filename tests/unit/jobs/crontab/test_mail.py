@@ -103,3 +103,24 @@ def test_mailer_that_fails_or_cannot_start_is_reported(tree, script, cause):
     mail, context = prepare(tree, DEBIAN)
     with pytest.raises(Refused, match=f"its output cannot be mailed: .*{cause}"):
         mail.send(io.BytesIO(bytes(4 * MAX_READ_BYTES)), context)
+
+
+def test_custom_mailer_of_cronie_needs_no_sendmail(tree):
+    """Its `-m` option names the whole command."""
+    tree.sendmail.unlink()
+    tree.write('CRONDARGS="-m /bin/relay"\n', "/etc/sysconfig/crond")
+    assert prepare(tree, CRONIE)[0].command == ("/bin/relay",)
+
+
+@pytest.mark.parametrize("cron", [DEBIAN, CRONIE])
+def test_header_has_the_encoding_that_the_crontab_declares(tree, cron):
+    """The job applies it, and the reader must undo it."""
+    mail, _ = prepare(tree, cron, "CONTENT_TRANSFER_ENCODING=base64")
+    assert "Content-Transfer-Encoding: base64" in mail.header
+
+
+def test_carriage_return_is_encoded(tree):
+    """A mail server would otherwise take it for a part of the line break."""
+    mail, context = prepare(tree, replace(DEBIAN, mail_encoding=QUOTED_PRINTABLE))
+    mail.send(io.BytesIO(b"10%\r20%\r\n"), context)
+    assert (tree.root / "mail").read_bytes().endswith(b"\n\n10%=0D20%=0D\n")
