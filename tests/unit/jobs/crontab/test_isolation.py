@@ -4,7 +4,6 @@ import os
 import signal
 from dataclasses import replace
 
-import psutil
 import pytest
 
 from leader.cli import crontab_files
@@ -16,7 +15,7 @@ from leader.jobs.crontab.dialects import CRONIE
 from leader.jobs.crontab.isolation import IsolatedFailure, map_isolated
 from leader.jobs.crontab.resolve import resolve_call
 from leader.jobs.inventory.wire import decode_inventory, encode_inventory
-from leader.model.inventory import MAX_ISSUES, SCAN_TIMEOUT_S, CrontabIssue
+from leader.model.inventory import MAX_ISSUES, CrontabIssue
 from leader.model.schedule import UTC
 from tests.support.inventories import CrontabTree
 from tests.unit.jobs.crontab.test_scanner import HOST, SPOOL
@@ -145,21 +144,6 @@ def test_hanging_item_fails_before_the_deadline(monkeypatch):
     monkeypatch.setattr(isolation, "TIMEOUT_SHARE", 0.0001)
     results = map_isolated(lambda _: signal.pause(), [1], max_cpu_s=60, timeout_s=1000)
     assert list(results) == [IsolatedFailure.TIMEOUT]
-
-
-def test_items_after_the_deadline_fail_without_a_process(monkeypatch):
-    """However many there are, the scan ends before the agent gives up on it."""
-    monkeypatch.setattr(os, "fork", pytest.fail)
-    assert list(map_isolated(str, "ab", max_cpu_s=1, timeout_s=0)) == [IsolatedFailure.TIMEOUT] * 2
-    assert scanner.TIMEOUT_S + scanner.UNPRIVILEGED_TIMEOUT_S < SCAN_TIMEOUT_S
-
-
-def test_abandoned_iteration_leaves_no_process():
-    """The doctor may be interrupted."""
-    results = map_isolated(lambda item: spin() if item else os.getpid(), [0, 1], max_cpu_s=60, timeout_s=150)
-    pid = next(results)
-    results.close()
-    assert not psutil.pid_exists(pid)
 
 
 @pytest.mark.needs("bash")

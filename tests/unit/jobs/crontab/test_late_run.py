@@ -277,7 +277,7 @@ def run_late(tree, monkeypatch):
 def test_both_streams_are_mailed_and_then_restored(tree, run_late, capfd):
     """The launcher's own messages must not go into a job's mail."""
     line, descriptors = read_line(tree, DEBIAN), psutil.Process().num_fds()
-    assert run_late(line, 3) == "--late=60000\nerror\n"
+    assert run_late(line) == "--late=60000\nerror\n"
     os.write(1, b"next")
     assert (capfd.readouterr(), psutil.Process().num_fds() <= descriptors) == (("next", ""), True)
 
@@ -372,6 +372,7 @@ def test_signal_goes_to_a_logged_run_or_ends_the_wait_for_its_daemon(
     monitor = SimpleNamespace(calls=[], poll=poll)
     monkeypatch.setattr(late_run, "CallMonitor", lambda *_: monitor)
     monkeypatch.setattr(late_run, "LoggedCall", lambda *_: call)
+    monkeypatch.setattr(late_run.LateRunLog, "finish", lambda _log: events.append("finish"))
     line = replace(read_line(tree, DEBIAN, "SHELL=/bin/sh\n"), scheduler=scheduler_crontab(""))
     late_run.run_late_line(line, 60_000, inherits_from_cron=False)
-    assert events == expected
+    assert events == [*expected, "finish"]

@@ -37,6 +37,8 @@ from tests.unit.display.job_examples import LINE
         ("python3 -c pass", "python3 -c pass"),
         ("expand { a }", "expand { a }"),
         ("A=1", ""),
+        ("flock -h", "flock -h"),
+        ("dump /srv/`/bin/date`", "dump /srv/`/bin/date`"),
     ],
 )
 def test_short_command_has_no_guard_setting_directory_or_redirection(command: str, shortened: str) -> None:
@@ -115,3 +117,11 @@ def test_any_printable_command_stays_printable_and_gains_no_semicolon(command: s
     shortened = shorten_command(command)
     assert shortened.isprintable()
     assert ";" in command or ";" not in shortened
+
+
+def test_chosen_name_needs_no_distinguishing_word() -> None:
+    """The name already tells the two jobs apart."""
+    assert shorten_all({f"job{n}": f"LEADER_JOB=job{n} /srv/site{n}/sync" for n in (1, 2)}) == [
+        "sync",
+        "sync",
+    ]

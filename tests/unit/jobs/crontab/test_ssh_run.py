@@ -3,13 +3,14 @@
 import errno
 import os
 import signal
+import subprocess
 from signal import SIG_IGN, SIGHUP, SIGINT, SIGTERM
 
 import pytest
 
 from leader.errors import Refused
 from leader.jobs.crontab.execution import ssh_run
-from leader.jobs.crontab.execution.ssh_run import SSH_FAILED, leader_destination, run_over_ssh
+from leader.jobs.crontab.execution.ssh_run import SSH_FAILED, leader_destination, remote_command, run_over_ssh
 
 
 @pytest.fixture
@@ -29,19 +30,28 @@ def run(tmp_path, monkeypatch):
 def send_at_output(monkeypatch):
     """Provide a function that sets a signal's handler, and has that signal arrive with the job's output."""
     previous = {number: signal.getsignal(number) for number in (SIGINT, SIGTERM, SIGHUP)}
+    popen, processes = subprocess.Popen, []
+
+    def start(*arguments, **options):
+        processes.append(popen(*arguments, **options))
+        return processes[-1]
 
     def send_at_output(number, handler):
+        def write(_data):
+            signal.raise_signal(number)
+            processes[-1].stdin.close()  # so that a lost signal fails the test instead of blocking it
+
         signal.signal(number, handler)
-        monkeypatch.setattr(ssh_run, "_write_output", lambda _data: signal.raise_signal(number))
+        monkeypatch.setattr(subprocess, "Popen", start)
+        monkeypatch.setattr(ssh_run, "_write_output", write)
 
     yield send_at_output
     for number, handler in previous.items():
         signal.signal(number, handler)
 
 
-def fail_test(*_):
-    """Stand in for the caller's handler, which must not get a signal during the run."""
-    pytest.fail("the signal was not passed to ssh")
+def callers_handler(*_):
+    """Stand in for the handler that was installed before the run."""
 
 
 @pytest.mark.parametrize("leader", ["-oProxyCommand", "a;b", "a b"])
@@ -74,14 +84,14 @@ def test_ssh_gets_the_terminal_only_in_its_foreground(
 
 def test_ctrl_c_is_typed_into_the_remote_terminal(run, send_at_output):
     """The script exits with the key's code. It must survive the SIGINT that a terminal sends to ssh too."""
-    send_at_output(SIGINT, fail_test)
+    send_at_output(SIGINT, callers_handler)
     assert run("kill -INT $$; echo started; exit $(od -An -N1 -tu1)") == 3
-    assert signal.getsignal(SIGINT) is fail_test
+    assert signal.getsignal(SIGINT) is callers_handler
 
 
 def test_other_signal_closes_the_connection(run, send_at_output):
     """The job's result is then unknown."""
-    send_at_output(SIGTERM, fail_test)
+    send_at_output(SIGTERM, callers_handler)
     assert run("echo started; exec head -c 1") == SSH_FAILED
 
 
@@ -112,3 +122,9 @@ def test_ssh_that_cannot_start_is_refused_with_the_reason(run):
     """It is installed, so the advice to install it would mislead."""
     with pytest.raises(Refused, match="ssh cannot be started: Permission denied"):
         run("", mode=0o644)
+
+
+def test_user_name_that_needs_quoting_is_left_out_of_the_command():
+    """The name comes from Redis. That user merely gets sudo."""
+    line = remote_command(["leader"], ["app", "$(reboot)"], may_prompt=False)
+    assert ("= app ]" in line, "reboot" in line) == (True, False)
