@@ -122,6 +122,7 @@ def tree(tmp_path, monkeypatch):
         ("dump >>/log 2>&1 </input", ["/log"]),
         ("dump 2>/errors | logger -t dump", ["the program logger"]),
         ("dump | gzip >/dump.gz", ["/dump.gz"]),
+        ("dump | </input", []),
         ("dump; { a >/a; b | mail root; } >/b", ["/b", "/a", "the program mail"]),
         ("sh -c 'dump >/inner' >/outer", ["/outer", "/inner"]),
     ],
@@ -214,3 +215,12 @@ def test_root_of_the_crontabs_is_the_variable_if_that_is_a_path(monkeypatch, val
     """`none` only turns the scan off."""
     monkeypatch.setenv("LEADER_CRON_ROOT", value)
     assert str(cron_root()) == root
+
+
+def test_only_the_call_with_the_setting_is_a_child_and_only_if_its_user_may_run_jobs(tree):
+    """Both calls share a line. The parent itself is unknown to this node."""
+    tree.write("@daily root leader once pack --needs dump -- x; leader once other -- x\n", LINE.file)
+    for may_claim, children in ((True, ["pack"]), (False, [])):
+        line = replace(LINE, nodes=("a",), may_claim=may_claim)
+        jobs = tuple(JobStatus(job, lines=(line,)) for job in ("pack", "other"))
+        assert read_children(JobStatusReport("a", 0, jobs), {("dump", "default")}) == children

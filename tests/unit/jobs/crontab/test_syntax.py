@@ -35,6 +35,7 @@ def test_setting_follows_the_quoting_rules_of_its_cron(cron, line, expected):
     """Under `leader cron`, the SHELL stays the guard, which starts the chosen one."""
     crontab = parse_crontab(f"{line}\n@daily job\n", cron, has_users=False)
     assert [(each.name, each.value) for each in crontab.settings] == ([expected] if expected else [])
+    assert not (expected and crontab.invalid)
     assert list(crontab.entries[0].settings.items()) == ([expected] if expected else [])
 
 
