@@ -13,7 +13,7 @@ import pytest
 
 from leader.api.scheduler_call import DUE_VARIABLE
 from leader.base import clock
-from leader.base.durations import MILLISECOND_NS, MINUTE_MS
+from leader.base.durations import HOUR_MS, MILLISECOND_NS, MINUTE_MS
 from leader.base.paths import CATCH_UP_SUFFIX
 from leader.base.replica import AGENT_STOP_SIGNAL
 from leader.errors import ConfigurationError
@@ -68,8 +68,7 @@ class Call:
             raise FileNotFoundError(2, "No such file or directory")
         self.job, self.due_ms, self.settings, self.command = job, due_ms, settings, command
         self.process = Process(replica, job or "launcher", replica.job_s)
-        self.send_signal = self.process.send_signal
-        self.output = SimpleNamespace(has_waiting_message=False)
+        self.output = SimpleNamespace(has_waiting_message=replica.has_waiting_message)
         self._replica, self._decided_at = replica, replica.now + replica.claim_s
         replica.note(f"call {self.process.name}")
         replica.made.append(self)
@@ -81,6 +80,10 @@ class Call:
     @property
     def is_waiting(self):
         return self._replica.now < self._decided_at
+
+    def send_signal(self, number):
+        self._replica.signalled_groups.append((self.process.name, number))
+        self.process.send_signal(number)
 
     def send_input(self, text):
         self.stdin = text
@@ -96,6 +99,7 @@ class Replica:
         self.events, self.messages, self.made, self.calls, self.limited = [], [], [], [], []
         self.signals, self.stubborn, self.broken, self.stall_s = {}, set(), set(), {}
         self.job_s, self.claim_s, self.handover_s, self._drained_at = 1, 0, 1, math.inf
+        self.pipe_s, self.has_waiting_message, self.signalled_groups, self.polls = 0.2, False, [], 0
         self.process = Process(self, "agent")
         self.output_pipe, self.agent_output = CLOSED, SimpleNamespace(descriptor=CLOSED)
         self.replica, self.format = self, SimpleNamespace(style="json")
@@ -107,10 +111,10 @@ class Replica:
     def note(self, event):
         self.events.append((round(self.now, 1), event))
 
-    def run(self, text=PAY):
+    def run(self, text=PAY, zone="UTC"):
         """Return the scheduler's exit code."""
         settings = {"LEADER_SOCKET": self.socket}
-        crontab = SchedulerCrontab("/crontab", text, settings, "UTC", "app", 0o022, 1, "0")
+        crontab = SchedulerCrontab("/crontab", text, settings, zone, "app", 0o022, 1, "0")
         return service.Scheduler(crontab, parse_lines(text), clock.wall_ms(), self, None, self).run()
 
     # As the agent.
@@ -135,11 +139,12 @@ class Replica:
 
     def poll(self, timeout_ms):
         assert self.now < 300, "the scheduler does not end"
+        self.polls += 1
         until = min(self.now + max(timeout_ms, 1) / 1000, *self.signals, math.inf)
         with suppress(ValueError):
             until += self.stall_s.pop(min(at for at in self.stall_s if at <= until))
         self.clock.elapsed_ns += max(1, round((until - self.now) * 1000)) * MILLISECOND_NS
-        self.calls = [call for call in self.calls if self.now < call.process.exits_at + 0.2]
+        self.calls = [call for call in self.calls if self.now < call.process.exits_at + self.pipe_s]
         return bytes(self.signals.pop(at) for at in sorted(self.signals) if at <= self.now)
 
 
@@ -295,3 +300,47 @@ async def test_removed_copy_of_the_crontab_is_written_again_or_reported(replica)
     replica.signals, replica.socket, replica.process.exits_at = {63: SIGTERM}, "/missing/socket", math.inf
     replica.run()
     assert replica.messages[1].startswith("the crontab's copy was removed, and cannot be written")
+
+
+async def test_line_follows_its_own_zone_or_else_the_schedulers(replica):
+    """Each line is due in the current hour of one zone."""
+    replica.signals, hour = {3: SIGTERM}, replica.minute_ms // HOUR_MS
+    tokyo, new_york = (f"* {(hour + offset) % 24} * * * LEADER_JOB=" for offset in (9, -5))
+    replica.run(f"{tokyo}a x\n{new_york}b x\nCRON_TZ=EST5\n{tokyo}c x\n{new_york}d x\n", zone="JST-9")
+    assert [call.job for call in replica.made] == ["a", "d"]
+
+
+async def test_idle_scheduler_raises_its_file_limit_and_wakes_once_a_second(replica, monkeypatch):
+    """Each call takes two pipes. The agent's death ends the run after 12.5 s."""
+    monkeypatch.setattr(service, "raise_limit", lambda: replica.limited.append("scheduler"))
+    replica.process.exits_at = 10
+    replica.run()
+    assert (replica.limited, replica.polls < 20) == (["scheduler", "pay"], True)
+
+
+@pytest.mark.parametrize(
+    ("signals", "handover_s", "signalled"),
+    [({2: SIGTERM}, 1, []), ({2: SIGTERM, 3: SIGTERM}, math.inf, [("launcher", SIGTERM)])],
+)
+async def test_late_runs_of_an_exited_launcher_are_stopped_only_without_a_drain(
+    replica, tmp_path, signals, handover_s, signalled
+):
+    """They are still in its process group. A daemon that an ended job has left behind is spared."""
+    (tmp_path / f"leader.sock{CATCH_UP_SUFFIX}").touch()
+    replica.signals, replica.handover_s, replica.pipe_s = signals, handover_s, 4
+    replica.run()
+    assert replica.signalled_groups == signalled
+
+
+async def test_stop_waits_until_a_jobs_result_is_logged(replica):
+    """The job has ended at second 1, but a slow log still has four seconds of its output to write."""
+    replica.signals, replica.has_waiting_message, replica.pipe_s = {0.5: SIGTERM}, True, 4
+    replica.run()
+    assert replica.events[-2:] == stop_of_agent(5)
+
+
+async def test_pending_calls_are_dropped_when_the_agent_dies(replica):
+    """No claim could be decided. The calls are a millisecond apart."""
+    replica.process.exits_at = 0.0005
+    replica.run("".join(PAY.replace("pay", job) for job in "abcd"))
+    assert [call.job for call in replica.made] == ["a", "b"]

@@ -10,7 +10,7 @@ import pytest
 from leader.base import clock
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.jobs.crontab.time_zones import machine_zone
-from leader.jobs.scheduler.timetable import Timetable
+from leader.jobs.scheduler.timetable import JumpedMinutes, Timetable
 from tests.support.scheduler import parse_lines
 
 NOON_MS = int(datetime(2026, 6, 1, 12, tzinfo=UTC).timestamp()) * 1000
@@ -126,3 +126,28 @@ def test_calls_around_summer_time_agree_with_the_zone_database(seeds):
                 (job, ms) for ms in minutes_ms for job in call(timetable, ms + random.randrange(10_000))
             ]
             assert sorted(called) == sorted(expected), seed
+
+
+@pytest.mark.parametrize(
+    ("readings_s", "jumped"),
+    [
+        pytest.param([(185, 6)], [1, 2, 3], id="step"),
+        pytest.param([(65, 65)], [], id="freeze"),
+        pytest.param([(185, 6), (249, 70)], [1, 2, 3], id="first minute could still be called"),
+        pytest.param([(185, 6), (250, 71)], [2, 3], id="first minute has really passed"),
+    ],
+)
+def test_minute_counts_as_jumped_until_it_has_really_passed(readings_s, jumped):
+    """Each reading has the seconds since noon, by the clock and in truth. The boot was at 11:00."""
+    minutes, latest_ms = JumpedMinutes(), NOON_MS
+    for by_clock, in_truth in [(5, 5), *readings_s]:
+        now_ms = NOON_MS + by_clock * 1000
+        minutes.update(now_ms, HOUR_MS + in_truth * 1000, latest_ms)
+        latest_ms = now_ms - now_ms % MINUTE_MS
+    assert [minute for minute in range(-1, 4) if minutes.take(NOON_MS + minute * MINUTE_MS)] == jumped
+
+
+def test_new_minute_is_reported_once():
+    """The scheduler calls the launcher then."""
+    timetable = make_timetable()
+    assert [timetable.advance(NOON_MS + ms, ms).is_new_minute for ms in (0, 1000)] == [True, False]
