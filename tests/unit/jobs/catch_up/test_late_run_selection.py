@@ -5,7 +5,14 @@ from dataclasses import replace
 import pytest
 
 from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
-from leader.jobs.catch_up.selection import is_near_clock_change, line_to_start, missed_tick_ms
+from leader.jobs.catch_up.selection import (
+    deadline_ms,
+    is_near_clock_change,
+    line_to_start,
+    missed_tick_ms,
+    refusal_reason,
+    unrecorded_tick_ms,
+)
 from leader.jobs.history.status_builder import job_status
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms, late_nonce_prefix
 from leader.model.inventory import GuardedCrontabLine
@@ -64,6 +71,46 @@ def test_later_scheduled_time_of_any_line_of_the_job_cancels_the_run() -> None:
 def test_run_of_a_line_without_the_setting_is_not_started_through_another_line() -> None:
     """Only the line that was due counts."""
     assert line_to_start([DAILY, AT_TWO], TICK_MS + 2 * HOUR_MS, TICK_MS + 3 * HOUR_MS) is None
+
+
+@pytest.mark.parametrize(
+    ("lines", "delay_ms", "reason"),
+    [
+        (
+            [replace(DAILY, catch_up_ms=0), replace(AT_TWO, catch_up_ms=DAY_MS)],
+            HOUR_MS,
+            "has no LEADER_CATCH_UP",
+        ),
+        ([replace(DAILY, catch_up_ms=0), DAILY], 6 * HOUR_MS + 1, "its max delay of 6h has passed"),
+        ([DAILY, AT_TWO], 2 * HOUR_MS, "the job has been due again since"),
+        ([DAILY, AT_TWO], 6 * HOUR_MS, "the job has been due again since"),
+        ([DAILY, AT_TWO], 2 * HOUR_MS - 1, "is not wholly under one guard, on a fixed schedule"),
+    ],
+)
+def test_refusal_is_explained_by_the_due_line_with_the_longest_max_delay(lines, delay_ms, reason) -> None:
+    """That line had the best chance to start the run."""
+    assert refusal_reason(lines, TICK_MS, TICK_MS + delay_ms).endswith(reason)
+
+
+@pytest.mark.parametrize(("lines", "hours"), [([DAILY], 6), ([DAILY, AT_TWO], 2)])
+def test_run_expires_at_its_max_delay_or_the_next_run_of_the_job(lines, hours) -> None:
+    """The next run may come from another line."""
+    assert deadline_ms(DAILY, lines, TICK_MS) == TICK_MS + hours * HOUR_MS
+
+
+@pytest.mark.parametrize(
+    ("runs", "before_ms", "delay_ms", "expected"),
+    [
+        ([entry("done", -DAY_MS)], 1, HOUR_MS, TICK_MS),
+        ([entry("done", -DAY_MS), entry("done", -1000)], 1, HOUR_MS, None),
+        ([], 0, HOUR_MS, None),
+        ([], 1, 6 * HOUR_MS, None),
+    ],
+    ids=["unrecorded", "called early", "same time", "expired"],
+)
+def test_unrecorded_run_is_found_only_after_the_whole_history(runs, before_ms, delay_ms, expected) -> None:
+    """It must also precede the run that would wait for it, and be within its max delay."""
+    assert unrecorded_tick_ms(history_of(*runs), DAILY, TICK_MS + before_ms, TICK_MS + delay_ms) == expected
 
 
 @pytest.mark.parametrize(
