@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,7 +18,7 @@ from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS, MINUTE_NS, SECOND_
 from leader.errors import AgentUnreachable
 from leader.guards.crontab_shell import current_user
 from leader.jobs.catch_up import launcher, stamps
-from leader.jobs.catch_up.launcher import Launcher
+from leader.jobs.catch_up.launcher import Launcher, call_in_child
 from leader.jobs.catch_up.stamps import take_stamp
 from leader.jobs.crontab import host
 from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
@@ -75,11 +76,12 @@ class Machine(CrontabTree):
         self.child_command = "exit 0"
         """The shell command that stands in for a job's process."""
         self.children: list[int] = []
+        self.progress: list[str] = []
 
     def launch(self, *runs: MissedRunStatus) -> tuple[list[str], str]:
         """Run the launcher with a fixed list; return the ticks of all starts so far, and its errors."""
         errors: list[str] = []
-        Launcher(lambda: runs, SOCKET, errors.append, lambda _progress: None).launch(runs)
+        Launcher(lambda: runs, SOCKET, errors.append, self.progress.append).launch(runs)
         return [str(tick_ms) for _, tick_ms, _ in self.starts], "\n".join(errors)
 
     def follow(self, list_runs: Callable[[], list[MissedRunStatus]]) -> int:
@@ -143,6 +145,8 @@ def test_listed_run_starts_once_however_often_it_is_listed(machine: Machine, cro
     machine.write(crontab)
     assert machine.launch(RUN, RUN)[0] == [str(TICK_MS)]
     assert machine.launch(RUN) == ([str(TICK_MS)], "")
+    assert len(machine.children) == 1
+    assert machine.progress == [f"starting the run of backup that was due at {clock.utc_iso(TICK_MS)}"]
 
 
 @pytest.mark.parametrize(
@@ -184,6 +188,67 @@ def test_line_without_the_setting_or_a_single_guard_does_not_start(machine: Mach
     """Anything outside the guard would run even if the claim is refused."""
     machine.write(f"0 0 * * * {USER} {command}\n")
     assert machine.launch(RUN)[0] == []
+
+
+def test_line_that_is_not_wholly_guarded_is_reported_only_once(machine: Machine) -> None:
+    """Its stamp keeps cron from mailing the same error every minute."""
+    machine.write(f"0 0 * * * {USER} {GUARD} -- job; rm x\n")
+    error = f"the late run of backup failed: {JOBS}:1 is not wholly under one guard, on a fixed schedule"
+    assert (machine.launch(RUN), machine.launch(RUN)) == (([], error), ([], ""))
+
+
+def test_invalid_run_is_refused_and_blocks_no_other(machine: Machine) -> None:
+    """Its time cannot even be sorted."""
+    machine.write(LINE)
+    error = "backup is not started late: the agent's list is invalid"
+    assert machine.launch(replace(RUN, tick_ms="0"), RUN) == ([str(TICK_MS)], error)
+
+
+def test_launcher_of_a_user_ignores_the_runs_of_others(machine: Machine, monkeypatch) -> None:
+    """It could not start them, and must not mail an error about them."""
+    monkeypatch.setattr(os, "geteuid", lambda: NOBODY.pw_uid)
+    monkeypatch.setattr(launcher, "current_user", lambda: "nobody")
+    assert machine.launch(replace(RUN, user="root")) == ([], "")
+    assert f"{JOBS} cannot be read" in machine.launch(replace(RUN, user="nobody"))[1]
+
+
+@pytest.mark.parametrize(
+    "runs", [[], [replace(RUN, obstacle="this node does not lead")]], ids=["empty", "obstacle"]
+)
+def test_manual_launcher_with_nothing_to_start_returns_at_once(machine: Machine, runs: list) -> None:
+    """It does not even create its lock file."""
+    assert (machine.follow(lambda: runs), machine.elapsed_s) == (0, 0)
+    assert not stamps._directory(os.geteuid()).exists()
+
+
+def test_launcher_stops_waiting_once_all_listed_runs_are_handled(machine: Machine) -> None:
+    """A run whose claim was refused stays in the list."""
+    machine.write(LINE)
+    assert (machine.follow(lambda: [RUN]), machine.elapsed_s) == (0, launcher.START_INTERVAL_S)
+
+
+@pytest.mark.parametrize(("cron", "is_started_by_cron"), [(DEBIAN, True), (BUSYBOX, False)])
+@pytest.mark.parametrize(("status", "code"), [(3 << 8, 3), (signal.SIGKILL, 75)], ids=["exit", "signal"])
+def test_launcher_waits_for_a_long_job_and_returns_its_exit_code(
+    machine: Machine, monkeypatch, cron: CronDialect, is_started_by_cron, status: int, code: int
+) -> None:
+    """Only BusyBox's cron would skip the launcher's line meanwhile."""
+    monkeypatch.setattr(host, "detect_cron", lambda: cron)
+    monkeypatch.setattr(launcher, "is_started_by_cron", lambda: is_started_by_cron)
+    monkeypatch.setattr(launcher, "call_in_child", lambda _run: 4711)
+    monkeypatch.setattr(os, "waitpid", lambda pid, flags: (0, 0) if flags & os.WNOHANG else (pid, status))
+    run = replace(RUN, file=f"{SPOOL}/{USER}")
+    machine.write(f"0 0 * * * {GUARD} -- job\n", run.file)
+    assert machine.follow(lambda: [run]) == code
+    assert machine.elapsed_s == launcher.CLAIM_TIMEOUT_NS / SECOND_NS
+
+
+def test_child_exits_with_75_instead_of_returning_after_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would otherwise continue its parent's loop, and start the other runs again."""
+    monkeypatch.setattr(launcher, "os", SimpleNamespace(fork=lambda: 0, _exit=sys.exit))
+    for run, code in ((lambda: 3, 3), (lambda: 1 // 0, 75)):
+        with pytest.raises(SystemExit, match=f"^{code}$"):
+            call_in_child(run)
 
 
 def test_crontab_that_others_can_write_does_not_start(machine: Machine) -> None:
@@ -334,6 +399,7 @@ def test_second_launcher_starts_nothing_until_the_first_has_released_its_lock(ma
         assert first.stdout
         assert first.stdout.readline() == b"locked\n"
         assert machine.launch(RUN) == ([], "")
+        assert machine.progress == ["another launcher is starting the missed runs"]
         first.kill()
         first.wait()
         assert machine.launch(RUN) == ([str(TICK_MS)], "")
@@ -359,6 +425,22 @@ def test_root_leaves_a_run_to_its_user_only_if_that_launcher_can_start_it(
     machine.write(own_crontab, f"{SPOOL}/nobody")
     assert machine.launch(replace(RUN, user="nobody")) == ([] if is_left else [str(TICK_MS)], "")
     assert (machine.root / stamps.ROOT_DIRECTORY / "backup:default").exists() != is_left
+    assert ("backup is left to the launcher in the crontab of nobody" in machine.progress) == is_left
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize(
+    ("cron", "user", "is_left"),
+    [(DEBIAN, "nobody", True), (DEBIAN, "root", False), (BUSYBOX, "nobody", False)],
+)
+def test_root_leaves_a_personal_crontab_only_to_another_users_pam_session(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, cron: CronDialect, user: str, *, is_left: bool
+) -> None:
+    """That user can read the line with crontab(1), whatever the file's mode."""
+    monkeypatch.setattr(host, "detect_cron", lambda: cron)
+    machine.write(f"* * * * * leader job catch-up\n0 0 * * * {GUARD} -- job\n", f"{SPOOL}/{user}")
+    run = replace(RUN, file=f"{SPOOL}/{user}", user=user)
+    assert machine.launch(run) == ([] if is_left else [str(TICK_MS)], "")
 
 
 @pytest.mark.needs("root")

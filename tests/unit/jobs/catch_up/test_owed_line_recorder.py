@@ -1,12 +1,14 @@
 """What a leader, a former leader and a follower write to the record of owed lines (rule R12)."""
 
+import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from leader.base import clock
-from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS, SECOND_NS
+from leader.base.durations import DAY_MS, HOUR_MS, MILLISECOND_NS, MINUTE_MS, SECOND_NS
+from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.jobs.catch_up.owed_line_recorder import EDIT_DETECTION_NS, OwedLineRecorder
 from leader.jobs.catch_up.owed_lines import OwedLines, fingerprint
 from leader.model.former_runs import FormerRuns
@@ -26,7 +28,7 @@ class Node(InMemoryRecords):
         super().__init__()
         self.term, self.inventory, self.syncs = 0, None, []
         self.entries, self.unsupported, self.live = {}, set(), set()
-        self.former_runs = FormerRuns()
+        self.former_runs, self.sync_requests = FormerRuns(), 0
         cluster = SimpleNamespace(
             leading_term=lambda _election: self.term,
             unsupported_nodes=lambda: self.unsupported,
@@ -40,6 +42,9 @@ class Node(InMemoryRecords):
             registry=SimpleNamespace(nodes=lambda: self.entries),
             last_scan=lambda: self.inventory,
         )
+
+    def request_sync(self):
+        self.sync_requests += 1
 
     def replicated(self):
         self.syncs.append(super().replicated())
@@ -207,3 +212,51 @@ async def test_large_clock_step_does_not_age_a_line_that_this_node_has_dated(
     assert node.owed(MINUTE_MS - age_ms) == ["backup", "report"]
     assert node.owed(MINUTE_MS - age_ms - 1) == ["backup"]
     assert node.owed(MINUTE_MS - DAY_MS - step_ms) == ["backup"]
+
+
+async def test_each_heartbeat_updates_the_record_but_only_a_new_term_requests_a_sync(node):
+    """A new scan calls no recorder."""
+    node.lead(1, BACKUP)
+    node.inventory = CrontabInventory((REPORT,))
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(2.5):
+            await node.recorder.run(RedisHeartbeatSchedule(clock.now_ns(), SECOND_NS))
+    assert (node.owed(), node.sync_requests) == (["report"], 1)
+
+
+async def test_leader_adds_no_line_during_a_scan(node, caplog):
+    """The previous scan may list a line that has just been removed."""
+    node.term = 1
+    node.scan(BACKUP)
+    node.inventory = None
+    node.syncs[-1].set()
+    node.recorder.update()
+    assert (node.owed(), caplog.records) == ([], [])
+
+
+async def test_follower_stores_no_empty_record(node):
+    """A cluster without catch-up lines must not pay for the feature."""
+    node.scan(BACKUP)
+    assert "default" not in node.recorder._table
+
+
+async def test_former_leader_erases_until_a_successor_has_recorded(node, virtual_clock):
+    """However long that takes, its crontabs are the last that are known to have run."""
+    node.lead(1, BACKUP)
+    node.term = 0
+    node.recorder.update()
+    virtual_clock.elapsed_ns += 2 * EDIT_DETECTION_NS
+    node.recorder.update()
+    node.scan()
+    assert not node.owed()
+
+
+async def test_only_older_candidates_count_and_the_last_seen_one_decides(node):
+    """It may have led after the line was added, although another one had left before."""
+    node.see_older_node(is_alive=False)
+    seen_at, entry = node.entries["old"]
+    node.entries["upgraded"] = node.entries["first"] = seen_at - 2 * DAY_MS * MILLISECOND_NS, entry
+    node.receive(1, BACKUP)
+    node.unsupported.add("first")
+    node.lead(2, BACKUP)
+    assert (node.recorder.older_candidates("default").keys(), node.owed(0)) == ({"old", "first"}, [])

@@ -13,7 +13,13 @@ from leader.base.durations import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.base.validators import MAX_EXACT_INTEGER
 from leader.jobs.catch_up.owed_line_records import OWED_LINES_SCHEMA
 from leader.jobs.catch_up.owed_lines import OwedLines, Revision, fingerprint, scanned_lines
-from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
+from leader.model.inventory import (
+    NOT_RELOADED,
+    CronGuardCommand,
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+)
 from leader.model.schedule import Schedule, TimeZone
 from leader.records.table import ReplicatedRecordTable
 
@@ -61,6 +67,13 @@ def test_failed_scan_has_no_lines_but_an_unreadable_file_leaves_the_others() -> 
     assert scanned_lines(CrontabInventory((LINE,), scan_errors=(partial,))) == {"default": {KEY}}
 
 
+@pytest.mark.parametrize("change", [{"may_claim": False}, {"can_start_late": False}, {"file": "/unloaded"}])
+def test_line_that_cannot_safely_start_late_is_not_recorded(change: dict) -> None:
+    """A cron that has not reloaded a file may start the job from an earlier line."""
+    findings = (CrontabIssue(NOT_RELOADED, "/unloaded"),)
+    assert scanned_lines(CrontabInventory((replace(LINE, **change),), findings=findings)) == {}
+
+
 def test_unchanged_scan_writes_once_per_term() -> None:
     """An idle cluster writes nothing."""
     assert RECORDED.with_scan(1, {KEY}, TICK_MS) is RECORDED
@@ -96,6 +109,17 @@ def test_clock_step_corrects_only_the_dates_of_that_clock() -> None:
     assert not RECORDED.with_clock_step(own, DAY_MS, TICK_MS).merge(RECORDED).owes(LINE, TICK_MS)
     assert RECORDED.with_clock_step(own, -DAY_MS, now_ms).lines == {}
     assert RECORDED.with_clock_step((), DAY_MS, TICK_MS) == RECORDED
+
+
+def test_step_back_keeps_a_line_from_the_past_or_from_another_clock() -> None:
+    """Only a date that this clock has put into the future is known to be wrong."""
+    assert RECORDED.with_clock_step({RECORDED.revision}, -DAY_MS, TICK_MS - DAY_MS) == RECORDED
+    assert RECORDED.with_clock_step((), -DAY_MS, TICK_MS - 2 * DAY_MS) == RECORDED
+
+
+def test_merge_keeps_an_erasure_within_the_same_revision() -> None:
+    """A follower erases a line without writing a new revision."""
+    assert RECORDED.merge(RECORDED.keep_only(lambda *_: False)).lines == {}
 
 
 def test_record_of_max_lines_is_replicated_unchanged() -> None:

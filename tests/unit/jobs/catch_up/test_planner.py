@@ -28,7 +28,7 @@ class Leader:
     """A node that leads an hour after all `JOBS` were missed. A test changes its facts between plans."""
 
     def __init__(self, monkeypatch) -> None:
-        self.now_ns, self.status = 0, NodeCronStatus(cron_running=True)
+        self.now_ns, self.status = 10 * STAGE_TIMEOUT_NS, NodeCronStatus(cron_running=True)
         self.lines, self.runs, self.findings = {}, {}, ()
         self.term, self.others, self.roles, self.live, self.older = 7, {}, {}, {"a", "b"}, {}
         self.doubts, self.unowed, self.ticket = {}, set(), RunTicket()
@@ -268,3 +268,28 @@ def test_line_that_is_not_wholly_guarded_is_not_planned(leader):
     """Its unguarded part would run even if the claim is refused."""
     leader.lines["dump"] = replace(leader.lines["dump"], can_start_late=False)
     assert leader.planned() == [("upload", ""), ("cleanup", "")]
+
+
+def test_scan_hides_all_runs(leader):
+    """Their lines may have just been removed."""
+    leader.status = NodeCronStatus(is_stale=True)
+    assert leader.planned() == []
+
+
+def test_run_is_owed_if_the_line_of_any_node_was_due_and_is_owed(leader):
+    """Node b runs `dump` at the time of `upload`."""
+    other_time = replace(leader.lines["upload"], job="dump")
+    leader.others = {"b": NodeCronSnapshot("b", leader.status, CrontabInventory((other_time,)))}
+    assert leader.planner.is_owed_by_any_line(DUMP)
+    del leader.lines["dump"]
+    leader.runs["upload"] = (entry("done", 0),)
+    assert not any(map(leader.planner.is_owed_by_any_line, (DUMP, UPLOAD)))
+
+
+def test_order_follows_the_schedules_and_not_the_positions_in_the_file(leader):
+    """The file lists `upload` first, so its unrecorded miss is found before that of `dump`."""
+    leader.lines = dict(reversed(leader.lines.items()))
+    leader.lines["report"] = replace(leader.lines["upload"], job="report")
+    leader.runs |= {"report": leader.runs["upload"], "upload": (), "dump": ()}
+    leader.awaited()
+    assert leader.planner.order_obstacle(("report", "default")).startswith("dump was due before it")

@@ -14,7 +14,7 @@ from leader.base.steps import run_at_once
 from leader.config.load import from_document
 from leader.jobs.catch_up import service
 from leader.jobs.catch_up.evidence import DataEpoch, StartRecord, StartReport
-from leader.jobs.catch_up.planner import NO_MAJORITY, NOT_LEADING
+from leader.jobs.catch_up.planner import NO_MAJORITY, NOT_LEADING, STAGE_TIMEOUT_NS
 from leader.jobs.catch_up.service import (
     HOLD_MARGIN_MS,
     MAX_ABSENT_REPORTS,
@@ -24,7 +24,7 @@ from leader.jobs.catch_up.service import (
     TOO_EARLY,
     CatchUpService,
 )
-from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA
+from leader.jobs.catch_up.start_reports import MAX_REPORT_CHARS, START_REPORT_SCHEMA
 from leader.jobs.claims.tick_claim import JobClaimRequest
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
@@ -58,6 +58,7 @@ class Node(InMemoryRecords):
         self.lines, self.status, self.other_status = (LINE,), NodeCronStatus(), NodeCronStatus()
         self.run, self.ticket = JobHistoryEntry("n", RunState.MISSED, "b", 1, TICK_MS, TICK_MS), RunTicket()
         self.claiming, self.silent_ns, self.steps = set(), 0, []
+        self.missed_ms = {"backup": TICK_MS}
         self.signal_file = directory / f"socket{CATCH_UP_SUFFIX}"
         self.starts = SimpleNamespace(record=StartRecord({KEY: TICK_MS - DAY_MS}), save=self._save)
         self.reports = self.table(START_REPORT_SCHEMA)
@@ -75,7 +76,7 @@ class Node(InMemoryRecords):
             reports=self.reports,
             records=self,
             history=SimpleNamespace(
-                for_catch_up=lambda key: JobHistory(key, (self.run._replace(state=RunState.MISSED),)),
+                for_catch_up=self._history,
                 repeatable_run=lambda _key: self.run if self.run.state == RunState.INTERRUPTED else None,
                 cancels_late_run=lambda *_: False,
                 tickets=SimpleNamespace(get=lambda *_: self.ticket),
@@ -102,6 +103,9 @@ class Node(InMemoryRecords):
 
     def lose_data(self):
         self.epochs = {name: DataEpoch(f"new{name[1]}", TICK_MS + MINUTE_MS) for name in self.epochs}
+
+    def _history(self, key):
+        return JobHistory(key, (self.run._replace(state=RunState.MISSED, tick_ms=self.missed_ms[key[0]]),))
 
     async def _read_epoch(self, server, *_):
         self.steps.append("epoch")
@@ -354,3 +358,45 @@ async def test_clock_step_is_remembered_across_a_restart(node):
     node.status = NodeCronStatus()
     await node.serve()
     assert (node.saved.clock_stepped_ms, await node.check()) == (TICK_MS + 1, CLOCK_DOUBT)
+
+
+async def test_first_catch_up_line_is_recorded_with_the_time_of_its_discovery(node):
+    """Its earlier starts were not saved."""
+    node.starts.record = StartRecord()
+    await node.serve()
+    assert node.saved.last_start_ms == {KEY: TICK_MS + HOUR_MS + 10_000}
+
+
+async def test_report_that_is_too_large_is_published_empty(node):
+    """Dropping some candidates would hide a doubt, and the earlier report would be outdated."""
+    await node.serve()
+    node.priorities = dict.fromkeys((f"{number:064}" for number in range(MAX_REPORT_CHARS // 64)), 1)
+    await node.serve()
+    assert node.reports["a"] == StartReport()
+
+
+async def test_late_call_is_refused_if_the_lease_ends_during_its_check(node):
+    """A node that does not lead asks no server."""
+    node.request_sync = lambda: setattr(node, "term", 0)
+    assert await node.check() == NOT_LEADING
+    assert node.steps.count("runs") == 1
+
+
+async def test_follower_lists_the_run_as_not_leading_even_if_it_is_too_early(node, virtual_clock):
+    """The lasting obstacle comes first."""
+    node.term = 0
+    virtual_clock.wall_step_ms -= HOUR_MS
+    assert obstacles(node) == [NOT_LEADING]
+
+
+async def test_later_run_waits_again_once_the_launcher_has_called_the_earlier_one(node, virtual_clock):
+    """However long the launcher took to reach the earlier run, it is about to start."""
+    backup = replace(LINE, has_launcher=True)
+    node.lines = backup, replace(backup, job="upload", schedule=Schedule("1 0 * * *", 2, 1))
+    node.missed_ms["upload"] = TICK_MS + MINUTE_MS
+    await node.serve()
+    assert obstacles(node) == ["", "backup was due before it, and starts first"]
+    virtual_clock.elapsed_ns += STAGE_TIMEOUT_NS + 1
+    assert obstacles(node) == ["", ""]
+    await node.check()
+    assert obstacles(node) == ["", "backup was due before it, and starts first"]

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.capacity import MAX_LINES
+from leader.base.durations import SECOND_NS
 from leader.election.rules.quorum import JointQuorum
 from leader.jobs.catch_up import start_file
 from leader.jobs.catch_up.evidence import (
@@ -22,6 +23,7 @@ from leader.jobs.catch_up.evidence import (
 from leader.jobs.catch_up.start_file import StartRecordFile
 from leader.jobs.catch_up.start_reports import START_REPORT_SCHEMA, decode_record, encode_record
 from leader.membership.reader import MAX_NODES
+from leader.model.gap import DEFAULT_GAP_MS, rerun_start_ms
 from leader.records.table import ReplicatedRecordTable
 from tests.support.polling import eventually
 
@@ -52,6 +54,44 @@ def test_intact_server_and_reported_epoch_together_form_a_majority() -> None:
     epochs = NEW_EPOCHS | {"1": DataEpoch("old", 0)}
     assert doubts({"a": report(servers="2")}, epochs) == []
     assert doubts({"a": report(servers="2")}) == doubts({"a": report(servers="")}, epochs) == ["a"]
+
+
+@pytest.mark.parametrize(("age_ms", "expected"), [(DEFAULT_GAP_MS, []), (DEFAULT_GAP_MS - 1, ["a"])])
+def test_no_report_is_needed_if_a_majority_has_kept_its_data_for_a_gap(age_ms, expected) -> None:
+    """A node whose clock is ahead may have started the run that much earlier."""
+    epochs = NEW_EPOCHS | {name: DataEpoch(f"old{name}", TICK_MS - age_ms) for name in "12"}
+    assert doubts({}, epochs) == expected
+
+
+@pytest.mark.parametrize(
+    ("is_rerun", "harmless_ms"), [(False, TICK_MS - DEFAULT_GAP_MS), (True, rerun_start_ms(TICK_MS) - 1)]
+)
+def test_reported_start_raises_a_doubt_only_if_it_could_be_this_one(is_rerun, harmless_ms) -> None:
+    """A rerun already knows of the first start."""
+    for start_ms, expected in ((harmless_ms, []), (harmless_ms + 1, ["a"])):
+        reports = {"a": report(StartRecord({KEY: start_ms}))}
+        assert nodes_in_doubt(KEY, TICK_MS, VOTERS, NEW_EPOCHS, reports, "a", is_rerun=is_rerun) == expected
+
+
+def test_start_of_an_unlisted_job_is_neither_recorded_nor_reported() -> None:
+    """Its earlier starts were not saved, so the node cannot vouch for it."""
+    record = StartRecord().with_start(KEY, 0)
+    assert (record, doubts({"a": report(record)})) == (StartRecord(), ["a"])
+
+
+@pytest.mark.parametrize(("age_ms", "expected"), [(DEFAULT_GAP_MS, []), (DEFAULT_GAP_MS - 1, ["c"])])
+def test_candidate_that_two_nodes_report_is_in_doubt_once(age_ms, expected) -> None:
+    """It counts for the runs up to one gap after it has left."""
+    candidates = {("default", "b"): None, ("default", "c"): TICK_MS - age_ms}
+    shared = report(StartRecord(RECORD.last_start_ms, candidates))
+    assert doubts({"a": shared, "b": shared}) == expected
+
+
+def test_present_candidate_is_kept_and_does_not_count_as_a_departure() -> None:
+    """Nor does one that is absent only briefly."""
+    present, early, late = (("default", node) for node in "bxy")
+    record = StartRecord(candidates={present: None, early: 1, late: 2}).with_candidates((), (), 3)
+    assert record.without_old_departures(1).candidates == {present: None, late: 2}
 
 
 def test_server_under_two_names_counts_once() -> None:
@@ -126,10 +166,42 @@ async def test_saved_start_survives_a_restart_and_an_earlier_tick(tmp_path: Path
 
 
 @pytest.mark.parametrize("text", ["", "[]", json.dumps({"last_starts": [["a", "b", "c"]], "candidates": []})])
-def test_damaged_start_file_vouches_for_nothing(tmp_path: Path, text: str) -> None:
+def test_damaged_start_file_vouches_for_nothing(tmp_path: Path, text: str, caplog) -> None:
     """The agent still starts."""
     (tmp_path / "starts-c.json").write_text(text)
     assert StartRecordFile(tmp_path, "c").record == StartRecord()
+    assert "starts-c.json cannot be read and is ignored" in caplog.text
+
+
+async def test_unchanged_record_is_written_again_only_after_a_failure(tmp_path: Path, caplog) -> None:
+    """A write that failed may still have replaced the file. Each series of failures is logged once."""
+    directory = tmp_path / "state"
+    file = StartRecordFile(directory, "c")
+    assert await file.save()
+    file.record = RECORD
+    assert not await file.save()
+    file.record = StartRecord()
+    assert (await file.save(), file.requires_saving(KEY)) == (False, True)
+    directory.mkdir()
+    assert (await file.save(), file.requires_saving(KEY)) == (True, False)
+    assert caplog.text.count("cannot be saved") == 1
+
+
+async def test_save_times_out_without_starting_a_second_write(tmp_path, monkeypatch, virtual_clock) -> None:
+    """The hung write could otherwise replace the file after the newer one."""
+    writes, disk_responds = [], asyncio.Event()
+
+    async def hang(write) -> None:
+        writes.append(write)
+        await disk_responds.wait()
+
+    monkeypatch.setattr(start_file, "run_in_thread", hang)
+    file = StartRecordFile(tmp_path, "c")
+    file.record = RECORD
+    assert (await file.save(), await file.save()) == (False, False)
+    assert virtual_clock.elapsed_ns == 60 * SECOND_NS
+    disk_responds.set()
+    assert (await file.save(), len(writes)) == (True, 1)
 
 
 async def test_job_requires_saving_until_its_removal_is_on_disk(tmp_path: Path) -> None:
