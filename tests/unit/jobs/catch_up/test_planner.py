@@ -293,3 +293,17 @@ def test_order_follows_the_schedules_and_not_the_positions_in_the_file(leader):
     leader.runs |= {"report": leader.runs["upload"], "upload": (), "dump": ()}
     leader.awaited()
     assert leader.planner.order_obstacle(("report", "default")).startswith("dump was due before it")
+
+
+def test_miss_at_a_time_that_no_line_has_is_forecast_with_its_own_time(leader):
+    """The schedule has been edited since."""
+    leader.runs["dump"] = (entry("missed", 5 * MINUTE_MS),)
+    forecast = leader.planner.forecast(DUMP)
+    assert (forecast.tick_ms, forecast.outcome) == (TICK_MS + 5 * MINUTE_MS, "stays-missed")
+
+
+def test_follower_plans_nothing_before_its_first_scan(leader):
+    """Its snapshot has no inventory."""
+    leader.follow(*JOBS)
+    leader.others["a"] = NodeCronSnapshot("a")
+    assert leader.planned() == []

@@ -15,6 +15,7 @@ from leader.jobs.inventory.wire import digest_of, encode_inventory
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.redis_client.keyspace import inventory_keys
+from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisProblemKind
 
 LEASE_S = 10
 SYNC_INTERVAL_S = 6 * LEASE_S
@@ -201,3 +202,51 @@ async def test_full_cache_evicts_only_for_a_node_that_was_alive_clearly_later(
     node.register("d", "new")
     await node.wait()
     assert set(node.jobs().values()) == {"own", "big", kept, ""}
+
+
+async def test_failed_upload_is_retried_with_backoff(node, server):
+    """No other node's inventory is missing, which would cause a retry too."""
+    attempts = []
+
+    async def time_out(*_):
+        attempts.append(round(asyncio.get_running_loop().time()))
+        raise RedisNoReplyError(RedisProblem(RedisProblemKind.TIMEOUT, "no reply"))
+
+    server.exchange_bulk = time_out
+    node.scan("own")
+    await node.wait(8)
+    assert attempts == [0, 1, 3, 7]
+
+
+async def test_inventory_that_no_node_uses_is_dropped_from_memory(node, server):
+    """So it has to be fetched again if a node returns with it."""
+    server.store("other")
+    node.register("b", "other")
+    await node.wait()
+    node.entries.clear()
+    await node.wait()
+    server.hashes.clear()
+    node.register("b", "other")
+    await node.wait()
+    assert node.jobs()["b"] == ""
+
+
+async def test_status_of_a_node_is_known_before_its_first_scan(node):
+    """Its settings can be compared already."""
+    status = NodeCronStatus(settings_digest="abcd")
+    node.entries["b"] = 0, SimpleNamespace(cron=status)
+    await node.wait()
+    assert node.exchange.nodes()["b"] == NodeCronSnapshot("b", status)
+
+
+async def test_evicted_node_stays_listed_and_the_others_keep_their_lines(node, server, monkeypatch):
+    """The inventory for which it made room has not been uploaded yet."""
+    monkeypatch.setattr(cluster_inventory, "MAX_CACHED_BYTES", 2 * len(encode_inventory(inventory("old"))))
+    for name, job, silent_s in (("b", "old", 1000), ("c", "big", 0)):
+        server.store(job)
+        node.register(name, job, silent_s)
+    await node.wait()
+    node.register("c", "new")
+    node.register("d", "big")
+    await node.wait()
+    assert node.jobs() == {"a": "", "b": "", "c": "big", "d": "big"}

@@ -4,21 +4,32 @@ import os
 import shutil
 import struct
 import subprocess
+import sys
 import tempfile
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from leader.base import clock
 from leader.base.command_copy import render_copy
+from leader.base.durations import SECOND_NS
 from leader.doctor.crontab import critical_problems
 from leader.jobs.crontab.file_access import CalledCommand, UserCredentials
 from leader.jobs.crontab.scanner import CrontabScanner
 from leader.jobs.crontab.user_lookup import user_credentials
 from leader.jobs.inventory import command_monitor
-from leader.jobs.inventory.command_monitor import MAX_COMMANDS, CommandMonitor
+from leader.jobs.inventory.command_monitor import (
+    MAX_COMMANDS,
+    MAX_PATHS,
+    CommandMonitor,
+    decode_commands,
+    encode_commands,
+    installed_command_files,
+)
 from leader.jobs.inventory.scan_client import scan
 from leader.model.inventory import SOCKET_DENIED, CrontabScanSettings
+from leader.model.node_cron import MissingCommand
 from leader.model.schedule import UTC
 from tests.e2e.shells import SCRIPT
 from tests.support.inventories import CrontabTree
@@ -74,6 +85,52 @@ def test_deleted_link_stays_missing_after_a_scan_until_no_line_calls_it(home):
     assert monitor.check()
     monitor.watch([])
     assert not monitor.check()
+
+
+async def test_missing_command_is_overdue_after_a_minute_and_logged_once(home, virtual_clock, caplog):
+    """An upgrade explains a shorter absence."""
+    monitor, seen_ms = watching(home, ROOT), clock.wall_ms()
+    monitor.check()
+    (home / "bin/leader").unlink()
+    for virtual_clock.elapsed_ns in (0, 60 * SECOND_NS - 1):
+        assert monitor.check() == MissingCommand(seen_ms, is_overdue=False)
+    virtual_clock.elapsed_ns += 1
+    assert monitor.check() == MissingCommand(seen_ms, is_overdue=True)
+    assert caplog.messages == [f"user 0 cannot run the guard at {home}/sbin/leader or {home}/bin/leader"]
+
+
+def test_deleted_interpreter_makes_the_command_missing(home):
+    """The link that cron calls is still there."""
+    (home / FILES[2]).unlink()
+    assert watching(home, ROOT).check()
+
+
+def test_agent_without_scripts_has_no_installation_to_be_closed(home):
+    """After `python -m leader`, the lines always call another installation."""
+    (home / PACKAGE_FILE).chmod(0o700)
+    monitor = CommandMonitor(())
+    monitor.watch([CalledCommand((f"{home}/bin/leader",), STRANGER)])
+    assert not monitor.check()
+
+
+@pytest.mark.parametrize(
+    ("program", "files"),
+    [
+        ("/env/leader-python", ("/env/leader", "/env/leader-python", sys.executable)),
+        ("/leader/__main__.py", ()),
+    ],
+    ids=["script", "module"],
+)
+def test_own_files_are_known_only_after_a_start_by_the_script(monkeypatch, program, files):
+    """Cron needs all three."""
+    monkeypatch.setattr(sys, "argv", [program])
+    assert installed_command_files() == files
+
+
+def test_command_with_too_long_a_path_is_not_watched():
+    """Each check looks into every directory."""
+    longest, too_long = (CalledCommand(("/leader",) * count, ROOT) for count in (MAX_PATHS, MAX_PATHS + 1))
+    assert decode_commands(encode_commands([too_long, longest])) == (longest,)
 
 
 def test_link_that_moves_within_the_path_is_not_missing(home):

@@ -56,6 +56,14 @@ def test_inventory_searches_once_for_each_schedule_and_zone(searches: list[str])
     assert searches == [UTC.name, "CET"]
 
 
+def test_node_without_an_inventory_is_listed_with_its_status() -> None:
+    """Its digest is not shown, since the document has no lines for it."""
+    nodes = {"a": NODES["a"], "b": NodeCronSnapshot("b", NodeCronStatus("unfetched", settings_digest="abcd"))}
+    document = run_at_once(inventory_document("a", nodes, HOUR_MS))
+    digests = [(node["inventory"], node["settings_digest"]) for node in document["nodes"]]
+    assert (digests, list(document["inventories"])) == ([("a", None), (None, "abcd")], ["a"])
+
+
 async def test_brief_inventory_has_one_protected_line_and_gives_the_same_findings() -> None:
     """The doctor compares the time zones only of nodes with a protected line."""
     router = Router(())

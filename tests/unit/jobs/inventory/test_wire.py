@@ -1,6 +1,7 @@
 """The inventory, and the scanner's versions of the crontabs and commands, as the agent decodes them."""
 
 import json
+from dataclasses import asdict, replace
 
 import pytest
 
@@ -10,13 +11,20 @@ from leader.base.durations import DAY_MS
 from leader.jobs.crontab.file_access import CalledCommand, UserCredentials
 from leader.jobs.inventory.command_monitor import decode_commands, encode_commands
 from leader.jobs.inventory.crontab_versions import CrontabVersion, CrontabVersions
-from leader.jobs.inventory.wire import MAX_OFFSET_CHANGES, decode_inventory, decode_versions, encode_inventory
+from leader.jobs.inventory.wire import (
+    MAX_INVENTORY_BYTES,
+    MAX_OFFSET_CHANGES,
+    decode_inventory,
+    decode_versions,
+    encode_inventory,
+)
 from leader.model.inventory import (
     MAX_COMMAND_DIGEST,
     MAX_ISSUES,
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
+    LineResultRules,
 )
 
 LINE = GuardedCrontabLine("pay", file="/etc/crontab", is_claiming=True)
@@ -65,6 +73,35 @@ def test_inventory_is_rejected_just_beyond_a_limit(
     """Anyone with the Redis password can publish one."""
     assert decode_with(path, valid) is not None
     assert decode_with(path, invalid) is None
+
+
+def test_text_is_rejected_just_beyond_the_size_limit() -> None:
+    """It is checked before it is parsed."""
+    assert decode_inventory(TEXT.ljust(MAX_INVENTORY_BYTES)) == INVENTORY
+    assert decode_inventory(TEXT.ljust(MAX_INVENTORY_BYTES + 1)) is None
+
+
+def test_optional_keys_are_omitted_while_they_are_empty() -> None:
+    """The previous release must compute the same digest. A plain name is known to be chosen."""
+    text = encode_inventory(CrontabInventory((replace(LINE, is_named=True),)))
+    keys = ["zones", "schedules", "files", "lines", "scan_errors", "findings", "skips_running_lines"]
+    assert list(json.loads(text)) == keys
+
+
+@pytest.mark.parametrize("jobs", [None, (), (("pay", "default"),)])
+def test_jobs_without_a_program_are_decoded_unchanged(jobs) -> None:
+    """None means that the scanner has not looked."""
+    inventory = replace(INVENTORY, jobs_without_program=jobs)
+    assert decode_inventory(encode_inventory(inventory)) == inventory
+
+
+@pytest.mark.parametrize(
+    "item", [{"label": "task-mark"}, {"result_rules": LineResultRules(alert_after=3)}, {"ask_reason": "loop"}]
+)
+def test_each_optional_item_of_a_line_is_encoded_without_the_others(item: dict) -> None:
+    """A row ends after the last item that is set."""
+    line = GuardedCrontabLine("pay", **item)
+    assert asdict(decode_inventory(encode_inventory(CrontabInventory((line,)))).lines[0]) == asdict(line)
 
 
 def test_control_characters_in_an_inventory_are_replaced() -> None:
