@@ -118,6 +118,7 @@ class Machine(CrontabTree):
     def sleep(self, seconds: float) -> None:
         """Advance the virtual clock."""
         self.elapsed_s += seconds
+        assert self.elapsed_s < 200, "the launcher does not end"
 
 
 @pytest.fixture
@@ -227,12 +228,20 @@ def test_launcher_stops_waiting_once_all_listed_runs_are_handled(machine: Machin
     assert (machine.follow(lambda: [RUN]), machine.elapsed_s) == (0, launcher.START_INTERVAL_S)
 
 
-@pytest.mark.parametrize(("cron", "is_started_by_cron"), [(DEBIAN, True), (BUSYBOX, False)])
-@pytest.mark.parametrize(("status", "code"), [(3 << 8, 3), (signal.SIGKILL, 75)], ids=["exit", "signal"])
-def test_launcher_waits_for_a_long_job_and_returns_its_exit_code(
+@pytest.mark.parametrize(
+    ("cron", "is_started_by_cron", "status", "code"),
+    [
+        (DEBIAN, True, 3 << 8, 3),
+        (DEBIAN, True, signal.SIGKILL, 75),
+        (BUSYBOX, False, 3 << 8, 3),
+        (BUSYBOX, True, 3 << 8, 0),
+    ],
+    ids=["exit code", "signal", "BusyBox by hand", "BusyBox from cron"],
+)
+def test_launcher_returns_the_exit_code_of_a_long_job_unless_busybox_started_it(
     machine: Machine, monkeypatch, cron: CronDialect, is_started_by_cron, status: int, code: int
 ) -> None:
-    """Only BusyBox's cron would skip the launcher's line meanwhile."""
+    """That cron would skip the launcher's line for as long as it waits."""
     monkeypatch.setattr(host, "detect_cron", lambda: cron)
     monkeypatch.setattr(launcher, "is_started_by_cron", lambda: is_started_by_cron)
     monkeypatch.setattr(launcher, "call_in_child", lambda _run: 4711)
@@ -241,6 +250,15 @@ def test_launcher_waits_for_a_long_job_and_returns_its_exit_code(
     machine.write(f"0 0 * * * {GUARD} -- job\n", run.file)
     assert machine.follow(lambda: [run]) == code
     assert machine.elapsed_s == launcher.CLAIM_TIMEOUT_NS / SECOND_NS
+
+
+def test_next_run_waits_until_the_previous_one_is_claimed(machine: Machine, monkeypatch) -> None:
+    """A claimed run leaves the list, here after three seconds. The jobs keep running."""
+    runs = machine.write_minutely_jobs(3)
+    monkeypatch.setattr(launcher, "call_in_child", lambda run: run() or 4711)
+    monkeypatch.setattr(os, "waitpid", lambda pid, flags: (0 if flags & os.WNOHANG else pid, 0))
+    machine.follow(lambda: runs[int(machine.elapsed_s) // 3 :])
+    assert [second for _, _, second in machine.starts] == [0, 3, 6]
 
 
 def test_child_exits_with_75_instead_of_returning_after_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
