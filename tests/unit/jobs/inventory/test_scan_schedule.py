@@ -51,7 +51,7 @@ def make_inventory(directory):
 async def machine(tmp_path, monkeypatch, virtual_clock):
     """Provide a machine whose agent has just started. Its `found` is the next scan's result or error."""
     machine = SimpleNamespace(tree=CrontabTree(tmp_path), found=LINES, scans=[], cron_pid=100, suspended_ns=0)
-    machine.versions, machine.commands = CrontabVersions(), ()
+    machine.versions, machine.commands, machine.threads, machine.hang_s = CrontabVersions(), (), 0, 0
 
     async def scan(_root, _request):
         machine.scans.append(virtual_clock.elapsed_ns // SECOND_NS)
@@ -63,6 +63,8 @@ async def machine(tmp_path, monkeypatch, virtual_clock):
         )
 
     async def run_here(function):
+        machine.threads += 1
+        await asyncio.sleep(machine.hang_s)
         return function()
 
     def observe_cron(monitor):
@@ -145,6 +147,29 @@ async def test_crontab_behind_a_link_is_not_scanned_while_it_is_unchanged(machin
     target.write_text("# edited\n")
     await asyncio.sleep(5)
     assert (max(scans) < 10, machine.scans[len(scans) :]) == (True, [21])
+
+
+@pytest.mark.parametrize(("has_link", "threads"), [(False, 0), (True, 4)])
+async def test_idle_check_uses_a_thread_only_behind_a_link(machine, has_link, threads):
+    """The link may lead to a hung file system. There are three polls and one question."""
+    if has_link:
+        (machine.tree.root / "etc/cron.d/jobs").symlink_to("target")
+    await asyncio.sleep(10.5)
+    machine.threads = 0
+    await asyncio.sleep(3)
+    assert (await machine.inventory.is_scan_pending(), machine.threads) == (False, threads)
+
+
+async def test_lines_are_stale_while_a_check_hangs_and_are_scanned_afterwards(machine):
+    """Only a scan makes them reliable again, even if no file has changed."""
+    (machine.tree.root / "etc/cron.d/jobs").symlink_to("target")
+    await asyncio.sleep(10.5)
+    machine.hang_s = 2.2
+    await asyncio.sleep(2)
+    machine.hang_s = 0
+    assert machine.inventory.last_scan() is None
+    await asyncio.sleep(5)
+    assert machine.inventory.last_scan() == LINES
 
 
 async def test_cron_that_starts_or_restarts_causes_a_scan(machine):
