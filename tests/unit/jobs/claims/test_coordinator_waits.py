@@ -8,6 +8,8 @@ import pytest
 from leader.base import clock
 from leader.jobs.claims.run_cache import MAX_CACHED_RUNS
 from leader.jobs.claims.runs import ClaimScheduledRun
+from leader.model.former_runs import FormerRuns
+from leader.model.gap import late_nonce_prefix
 from leader.model.runs import RunState
 from tests.unit.jobs.claims.claim_driver import HOLDER
 from tests.unit.jobs.claims.claim_node import KEY, ClaimNode, call, lease_record, run_of
@@ -94,6 +96,26 @@ async def test_abandoned_call_does_not_pass_on_the_turn_of_another(node):
     assert node.jobs.is_claiming(KEY)
     assert (await first, await third) == ("yours", "taken")
     assert [claim.run.nonce for claim in node.servers[0].received(ClaimScheduledRun)] == ["mine"]
+
+
+async def test_second_call_of_a_job_starts_as_soon_as_the_first_is_abandoned(node):
+    """It does not wait for its next read."""
+    node.disable_pending_s = 60
+    first, second = await node.begin(), await node.begin(nonce="second")
+    node.disable_pending_s = 0
+    first.cancel()
+    assert (await second, node.elapsed_s) == ("yours", 0.2)
+
+
+@pytest.mark.parametrize("is_abandoned", [True, False])
+async def test_only_an_abandoned_call_gives_its_job_time_for_another_request(node, is_abandoned):
+    """The guard of a frozen agent reconnects, and must still be able to finish its claim."""
+    node.slow_down_claims()
+    decision = await node.begin()
+    if is_abandoned:
+        decision.cancel()
+    await asyncio.wait([decision])
+    assert ("report" in node.runs.delayed_reports) is is_abandoned
 
 
 async def test_next_tick_of_a_job_starts_after_the_gap(node):
@@ -214,6 +236,21 @@ async def test_call_that_was_left_to_the_former_cluster_is_taken(node):
     assert (await node.decide(), node.stored_states()) == ("taken", [{}] * 3)
 
 
+@pytest.mark.parametrize(
+    ("nonce", "expected"), [("mine", "missed"), (f"{late_nonce_prefix(1)}mine", "taken")]
+)
+async def test_run_that_the_former_cluster_lacks_is_not_started_either(node, nonce, expected):
+    """It may have started there under another name. A scheduled call reports the miss."""
+    node.cluster.has_moved, node.cluster.last_minute = True, FormerRuns(clock.wall_ms())
+    assert await node.decide(nonce=nonce, checked_term=HOLDER.term) == expected
+
+
+async def test_start_is_granted_although_a_former_line_has_run(node):
+    """That only excuses a miss."""
+    node.cluster.has_former_line = True
+    assert await node.decide() == "yours"
+
+
 # The history.
 
 
@@ -278,6 +315,12 @@ async def test_run_starts_after_the_former_leader_has_registered(start_node):
     node = await node_after_failover(start_node)
     node.cluster.registrations["b"] = clock.now_ns()
     assert (await node.decide(), node.elapsed_s) == ("yours", 7)
+
+
+async def test_call_does_not_wait_for_the_former_leader_if_there_are_several_servers(start_node):
+    """A majority of them shows any earlier start."""
+    node = await node_after_failover(start_node, ("1", "2", "3"))
+    assert (await node.decide(), node.elapsed_s) == ("yours", 4)
 
 
 async def test_call_with_reruns_does_not_wait_for_the_former_leader(start_node):

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from base64 import b64encode
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -14,9 +15,11 @@ from leader.http_server.http import HttpRequest, HttpResponse
 from leader.http_server.peers import PeerCredentials
 from leader.http_server.request_body import JsonRequestBody
 from leader.http_server.router import Router
+from leader.jobs.claims import routes
 from leader.jobs.claims.routes import ClaimRouteCallbacks, ClaimRoutes, called_at
 from leader.model.gap import (
     CLOCK_STEP_MESSAGE,
+    LINE_NONCE_PREFIX,
     MANUAL_NONCE_PREFIX,
     MAX_GAP_MS,
     MAX_OUTPUT_BYTES,
@@ -88,6 +91,7 @@ class ClaimApi:
             stop_requests=self.control,
             check_late_run=self._check_late_run,
             open_output_log=lambda _request, _peer: self.logs_output,
+            judge_line_run=lambda run, _code: replace(run, state=RunState.DONE),
         )
         permissions = SimpleNamespace(claim_denial_reason=lambda _peer: "")
         ClaimRoutes(config, driver, node.jobs, permissions, callbacks).register(self.router.feature("claims"))
@@ -185,6 +189,34 @@ async def test_grant_says_which_output_the_agent_wants(
     _, headers = await api.post("claim", peer=peer, sends_output=sends_output)
     assert {name for name, value in headers.items() if value == "true"} == flags
     assert api.control.calls == [("claimant", peer and peer.uid)]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_flagged"), [(1, 2, True), (1, 1, False), (0, 2, False), (1, 0, False)]
+)
+async def test_taken_call_is_flagged_if_the_start_had_another_command(api, first, second, is_flagged):
+    """Two lines share a name, so one of them never runs. A client without a digest sends 0."""
+    await api.post("claim", command=first)
+    _, headers = await api.post("claim", nonce="second", command=second)
+    assert (headers["Leader-Claim"], "Leader-Other-Command" in headers) == ("taken", is_flagged)
+
+
+async def test_overlapping_call_with_another_command_is_not_flagged(api, node):
+    """The line may have been edited since the previous run."""
+    await api.post("claim", command=1)
+    api.route("run", tick_ms=clock.wall_ms()).subscribe(print)
+    await node.wait_until(60)
+    _, headers = await api.post("claim", nonce="second", command=2, overlap="skip")
+    assert (headers["Leader-Claim"], "Leader-Other-Command" in headers) == ("overlaps", False)
+
+
+@pytest.mark.parametrize(("limit", "is_flagged"), [(2, True), (1, False)])
+async def test_only_the_commands_of_the_latest_calls_are_kept(api, monkeypatch, limit, is_flagged):
+    """The agent's memory must not grow with each call."""
+    monkeypatch.setattr(routes, "MAX_JOBS", limit)
+    await api.post("claim", command=1)
+    _, headers = await api.post("claim", nonce="second", command=2)
+    assert ("Leader-Other-Command" in headers) is is_flagged
 
 
 async def test_disabled_job_is_reported_as_taken_with_a_flag(api, node):
@@ -312,6 +344,26 @@ async def test_result_is_recorded_even_without_a_free_slot(api, node):
         {"recorded": False},
     )
     assert (api.control.calls[0], node.history.find_run(KEY, "mine").state) == (("clear",), RunState.DONE)
+
+
+@pytest.mark.parametrize(
+    ("nonce", "state", "expected"),
+    [
+        (f"{LINE_NONCE_PREFIX}mine", "failed", "done"),
+        (f"{LINE_NONCE_PREFIX}mine", "stopped", "stopped"),
+        ("mine", "failed", "failed"),
+    ],
+)
+async def test_only_the_exit_code_of_an_is_leader_line_is_judged(api, node, nonce, state, expected):
+    """Here every code of such a line is harmless."""
+    await api.post("end", nonce=nonce, state=state, code=1)
+    assert node.recorded_states() == {nonce: expected}
+
+
+async def test_reported_run_is_dated_by_its_call(api, node):
+    """A restarted agent learns of the run only from its guard."""
+    api.route("run", called_at_ns=clock.now_ns() - 2000 * MILLISECOND_NS).subscribe(print)
+    assert [run.age_ms for run in node.runs.running("default")] == [2000]
 
 
 async def test_stop_cause_that_is_no_name_gets_400(api):
