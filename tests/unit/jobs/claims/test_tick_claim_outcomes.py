@@ -124,3 +124,34 @@ def test_rejected_claim_is_interrupted_unless_another_start_was_the_reason(decis
     driver.answer(NAMES, GRANTED, *runs)
     driver.claimer.reject(decision)
     assert reported_state(driver) is RunState.INTERRUPTED
+
+
+@pytest.mark.parametrize(
+    ("before_ms", "is_taken"), [(180_001, False), (180_000, True), (60_000, True), (-60_000, False)]
+)
+def test_overdue_call_is_taken_by_any_start_since_its_line_was_due(before_ms, is_taken):
+    """A stalled cron makes the call three minutes late. Node b's start is outside the gap in each case."""
+    request = claim_request()
+    driver = ClaimDriver(replace(request, overdue_since_ms=request.tick_ms - 180_000), leads=False)
+    driver.step()
+    driver.pass_ms(max(0, -before_ms))  # a later start cannot be seen before its time
+    driver.answer(NAMES, SEEN, other_run(RunState.DONE, before_ms=before_ms))
+    assert (driver.claimer.decision is JobClaimDecision.TAKEN) is is_taken
+
+
+def test_claim_is_in_flight_from_its_first_grant_until_its_decision():
+    """The other servers have timed out, so no request is pending. A hand-over must still wait."""
+    driver = claiming()
+    driver.answer("1", GRANTED)
+    driver.time_out("23")
+    assert driver.claimer.is_in_flight
+    driver.pass_ms(1000)
+    driver.answer("23", GRANTED)
+    assert (driver.claimer.decision, driver.claimer.is_in_flight) == (JobClaimDecision.YOURS, False)
+
+
+def test_rejected_call_keeps_its_decision_and_sends_nothing():
+    """The coordinator takes a step after each veto."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.claimer.reject(JobClaimDecision.DISABLED)
+    assert (driver.step(), driver.claimer.decision) == ([], JobClaimDecision.DISABLED)

@@ -36,6 +36,14 @@ def test_confirmation_and_claim_name_the_key_of_their_own_election() -> None:
     assert arguments[HEADER_ARGUMENTS + INDEX_POSITION :: CALL_ARGUMENTS] == ["0", "2", "3"]
 
 
+@pytest.mark.parametrize(("holder", "argument"), [(HOLDER, str(HOLDER)), (None, "")])
+def test_claim_names_its_holder_unless_the_lease_has_ended(holder, argument: str) -> None:
+    """A former leader finishes its claim without one."""
+    calls = [JobRunsRedisRequest("report", ClaimScheduledRun(holder, RUN, 45_000))]
+    _, arguments = wire.encode(ClusterRedisKeyspace("prod", "a", 0), calls, 0, CLAIM_TABLE_LIMIT)
+    assert arguments[HEADER_ARGUMENTS + INDEX_POSITION + 1] == argument
+
+
 def test_largest_allowed_reply_is_decoded() -> None:
     """One job name may have runs in 500 elections."""
     assert wire.decode(reply(*[FIELDS] * MAX_RUNS), [READ]).results[0].runs == (RUN,) * MAX_RUNS
