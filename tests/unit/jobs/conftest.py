@@ -29,14 +29,15 @@ class VirtualClock:
 
 
 @pytest.fixture
-async def virtual_clock():
+async def virtual_clock(monkeypatch):
     """Run the test in virtual time: `asyncio.sleep` takes no real time, and wakes at the exact nanosecond."""
     virtual, loop = VirtualClock(), asyncio.get_running_loop()
+    # A test may replace a clock again. Only one patcher for both undoes them in the right order.
+    monkeypatch.setattr(clock, "now_ns", lambda: UPTIME_NS + virtual.elapsed_ns)
+    monkeypatch.setattr(
+        clock, "wall_ns", lambda: (CALLED_MS + virtual.wall_step_ms) * MILLISECOND_NS + virtual.elapsed_ns
+    )
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(loop._selector, "select", virtual.skip_idle_time)
         patch.setattr(loop, "time", lambda: virtual.elapsed_ns / SECOND_NS)
-        patch.setattr(clock, "now_ns", lambda: UPTIME_NS + virtual.elapsed_ns)
-        patch.setattr(
-            clock, "wall_ns", lambda: (CALLED_MS + virtual.wall_step_ms) * MILLISECOND_NS + virtual.elapsed_ns
-        )
         yield virtual
