@@ -154,7 +154,7 @@ def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> No
         (schedule_check, "_has_other_version_run", lambda *_: True, True),
         (timers.ProblemTimers, "has_passed_delay", lambda *_: True, False),
         (alert_engine, "overtaken_failure", lambda *_: None, True),
-        (notification_policy.Alert, "reopened", lambda alert, *_: alert, True),
+        (notification_policy.Alert, "reopened", lambda alert, *_, **__: alert, True),
     ],
 )
 def test_checker_detects_each_mutant(
