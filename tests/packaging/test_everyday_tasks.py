@@ -83,7 +83,7 @@ def test_alert_has_the_output_of_the_failed_job_and_its_recovery_has_none(node: 
 
 
 def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(node: Machine) -> None:
-    """An `is-leader` line that claims is disabled too. One that only asks cannot be, and causes no error."""
+    """An `is-leader` line that claims is disabled too. One that only asks must be commented out first."""
     stop, start = map(readme_script, blocks("sh", "Stopping all jobs for a migration"))
     jobs = "".join(f"{RARELY} LEADER_JOB={job} true\n" for job in ("busy", "new", "retired"))
     claims, asks = "LEADER_JOB=plain leader is-leader && true", "true && leader is-leader && true"
@@ -93,8 +93,11 @@ def test_migration_waits_for_runs_and_enables_only_the_jobs_that_it_disabled(nod
     until(lambda: node.succeeds("test -e /run/busy"), "a job runs")
     call_all = "for job in busy new retired; do leader once $job --gap 1ms -- echo $job; done"
 
-    node.do(stop, within_s=180)
+    refused = node.run(stop, within_s=180)
+    assert (refused.code, refused.stderr.split()[-1]) == (1, "/var/spool/cron/crontabs/root:2")
     assert not node.succeeds("test -e /run/busy")
+    node.do("crontab -l | sed '2s/^/# /' | crontab -")
+    until(lambda: node.succeeds(stop), "the agent has scanned the change", 60, poll_s=1)
     assert node.do(call_all) == ""
     assert node.succeeds("leader jobs | grep '^plain .* disabled'")
     node.do(start)
