@@ -97,3 +97,10 @@ def test_second_start_is_allowed_while_lost_requests_delay_the_rewrite() -> None
     outcome = RUNNERS["ticks"].run_seed(7668)
     assert not outcome.broken, outcome.what
     assert outcome.counts["a second start that cannot be prevented"]
+
+
+def test_claim_may_be_finished_on_the_only_server_that_had_stored_it() -> None:
+    """A leader stores its claim on one server and freezes. That server loses it, and the lease expires."""
+    outcome = RUNNERS["everything"].run_seed(217, keeps_log=True)
+    assert not outcome.broken, outcome.what
+    assert any("is told of C-tick3-12116: taken (E-tick3-12064 " in line for line in outcome.log)
