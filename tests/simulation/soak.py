@@ -33,12 +33,17 @@ def print_line(text: str) -> None:
     sys.stdout.flush()
 
 
+def start_pool(jobs: int) -> ProcessPoolExecutor:
+    """Return worker processes without the agents' log, whose messages about faults would bury the report."""
+    return ProcessPoolExecutor(jobs, initializer=logging.disable)
+
+
 def soak(minutes: float, jobs: int, first: int, name: str) -> SeedSummary:
     """Run seeds for the given time and return their summary, printing failures immediately."""
     end = clock.now_ns() + int(minutes * MINUTE_NS)
     runner = RUNNERS[name]
     summary, numbers = SeedSummary(must_happen=runner.must_happen), count(first)
-    with ProcessPoolExecutor(jobs) as pool:
+    with start_pool(jobs) as pool:
         running: dict[Future[SeedResult], int] = {}
         goes_on = True
         while running or goes_on:
@@ -87,7 +92,7 @@ def kill(mutant: Mutant, name: str, limit: int) -> SeedResult | None:
 
 def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, SeedResult | None]]:
     """Yield each mutant with the result that killed it, or None, in order of completion."""
-    with ProcessPoolExecutor(jobs) as pool:
+    with start_pool(jobs) as pool:
         deaths = {
             pool.submit(kill, mutant, name, limit): mutant
             for name, runner in RUNNERS.items()
@@ -135,8 +140,6 @@ def main() -> int:
         outcome = RUNNERS[options.world].run_seed(options.seed, keeps_log=True)
         print_line("\n".join((*outcome.log, outcome.what or "every promise held")))
         return int(bool(outcome.broken))
-    # Simulated agents warn about the injected faults, which would bury the report.
-    logging.getLogger("leader").setLevel(logging.ERROR)
     if options.mutants:
         return int(not _soak_mutants(options.limit, options.jobs, options.only))
     return int(not _soak_seeds(options.minutes, options.jobs, options.first, options.world))
