@@ -164,9 +164,10 @@ def test_disabled_job_can_be_run_manually(leader: Node) -> None:
 
 def test_once_explains_skip_only_on_terminal(leader: Node) -> None:
     """Cron would mail the message from every node. A job keeps its terminal despite keep_output."""
-    assert on_terminal(leader, "once", "repeat", "-c", "test -t 1 && test -t 2") == ""
-    assert "within the gap of 45s" in on_terminal(leader, "once", "repeat", "--", "false")
-    assert leader.run("once", "repeat", "--", "false").stderr == ""
+    call = "once", "repeat", "-c", "test -t 1 && test -t 2"
+    assert on_terminal(leader, *call) == ""
+    assert "within the gap of 45s" in on_terminal(leader, *call)
+    assert leader.run(*call).stderr == ""
     operate(leader, "repeat", "disable")
     assert "it is disabled" in on_terminal(leader, "once", "repeat", "--gap", "0s", "--", "false")
 
