@@ -15,9 +15,9 @@ from leader.__main__ import report_os_error
 from leader.cli.main import describe_unexpected_error
 from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, describe_error
+from tests.unit.python_errors import PYTHON_TEXT
 
 PACKAGE = Path(leader.__file__).parent
-PYTHON_TEXT = re.compile(r"Errno|Connect call|_ssl\.c|\w+Error\b|\('|line \d+ column")
 SYSTEM_ERRORS = {"OSError", "RuntimeError", "RedisError", "TimeoutError", "ConnectionError", "RecursionError"}
 
 

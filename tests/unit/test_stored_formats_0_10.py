@@ -17,7 +17,7 @@ from leader.node.origin import Origin
 from tests.e2e.released import RELEASES_WITH_CLAIMING_LINES
 from tests.samples.claiming_lines import NAMED_JOB, OTHER_CLUSTER
 from tests.samples.stored import CLAIMING_LINES, INSTALLATION, read_json
-from tests.unit.test_stored_formats import assert_same_json, read_inventory, read_node_entry, read_table
+from tests.unit.stored_samples import assert_same_json, read_inventory, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("commit", RELEASES_WITH_CLAIMING_LINES)
 

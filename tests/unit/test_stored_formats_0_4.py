@@ -20,8 +20,8 @@ from tests.e2e.released import RELEASES_WITH_MUTES
 from tests.samples.outage import NEWER_CRONTAB
 from tests.samples.stored import OUTAGE
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_scanner import scan, tree  # noqa: F401 - a fixture
-from tests.unit.test_stored_formats import last_term, only_run, read_inventory, read_node_entry, read_table
+from tests.unit.jobs.crontab.crontab_tree import scan, tree  # noqa: F401 - a fixture
+from tests.unit.stored_samples import last_term, only_run, read_inventory, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("outage", [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_MUTES])
 

@@ -28,8 +28,8 @@ from tests.e2e.released import RELEASES_WITH_RUN_LOG, RELEASES_WITH_SERVICES
 from tests.samples.deploy import OLD_CRONTAB
 from tests.samples.stored import BOOT_ID, DEPLOY, OUTAGE, SAMPLES, read_json
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_scanner import scan, tree  # noqa: F401 - a fixture
-from tests.unit.test_stored_formats import assert_same_json, read_inventory, read_node_entry, read_table
+from tests.unit.jobs.crontab.crontab_tree import scan, tree  # noqa: F401 - a fixture
+from tests.unit.stored_samples import assert_same_json, read_inventory, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("commit", RELEASES_WITH_SERVICES)
 CRONTAB = "/etc/cron.d/jobs"

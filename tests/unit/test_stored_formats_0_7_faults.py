@@ -27,7 +27,7 @@ from tests.e2e.released import RELEASES_WITH_RUN_TICKETS
 from tests.samples.stored import REPLICA, SAMPLES, SPLIT, read_json
 from tests.support.run_log import log_nodes
 from tests.support.scheduler import scheduler_crontab
-from tests.unit.test_stored_formats import assert_same_json, only_run, read_node_entry, read_table
+from tests.unit.stored_samples import assert_same_json, only_run, read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize("commit", RELEASES_WITH_RUN_TICKETS)
 

@@ -7,7 +7,7 @@ from leader.model.cron_readiness import CronReadiness
 from leader.problems.kinds import ProblemKind
 from tests.e2e.released import RELEASES_WITH_COMMAND_CHECK
 from tests.samples.stored import MISSING_COMMAND
-from tests.unit.test_stored_formats import read_node_entry, read_table
+from tests.unit.stored_samples import read_node_entry, read_table
 
 pytestmark = pytest.mark.parametrize(
     "sample", [f"{commit}/{MISSING_COMMAND}" for commit in RELEASES_WITH_COMMAND_CHECK]

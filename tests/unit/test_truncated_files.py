@@ -12,7 +12,7 @@ from leader.jobs.history.trend_file import JobTrendFile, encode_totals
 from leader.node.history_file import LeadershipHistoryFile
 from leader.records.file import ReplicatedRecordDiskCopy
 from tests.support.polling import eventually
-from tests.unit.records.test_file import as_lines, record
+from tests.unit.records.record_examples import as_lines, record
 
 TOTALS = encode_totals(JobDailyTotals())
 RECORDS = record("first"), record("second")

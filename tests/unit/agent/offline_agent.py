@@ -17,7 +17,7 @@ from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.jobs.run_log.database import LogDatabase
 from leader.membership.entry import encode
 from leader.redis_client.factory import make_instances
-from tests.unit.membership.test_registry import ENTRY
+from tests.unit.membership.entry_example import ENTRY
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from leader.election.rules.calls import LeaseState, RawNodeRegistryEntry
 from leader.membership.entry import EXITING, encode
 from tests.e2e.released import PREVIOUS_VERSION
 from tests.unit.agent.offline_agent import register_node_b
-from tests.unit.membership.test_registry import ENTRY
+from tests.unit.membership.entry_example import ENTRY
 
 
 async def test_unsupported_nodes_are_the_others_before_the_previous_release(agent) -> None:

@@ -15,8 +15,8 @@ from leader.display.health import evaluate_health
 from leader.http_server.http import HttpRequest, HttpResponse
 from leader.http_server.router import Router
 from leader.problems.verdict import Verdict
-from tests.unit.display.examples import NO_MAJORITY
-from tests.unit.display.test_health import ALL_HEALTHY, UNANIMOUS, verdict_of
+from tests.unit.display.examples import NO_MAJORITY, UNANIMOUS
+from tests.unit.display.health_examples import ALL_HEALTHY, verdict_of
 
 HEALTHY = verdict_of()
 LEADERLESS = verdict_of(elections=(replace(UNANIMOUS, leader=""),))

@@ -10,7 +10,7 @@ from leader.model.inventory import CrontabIssue
 from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.model import Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
-from tests.unit.alerts.test_engine import sent
+from tests.unit.alerts.cluster_steps import sent
 
 NIGHT, BILLING = CronEntry("night", daily_at=600), CronEntry("billing", daily_at=700)
 

@@ -11,8 +11,7 @@ from leader.base.steps import run_at_once
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry, update_engine
-from tests.unit.alerts.test_engine import NIGHT, SYNC, sent
-from tests.unit.alerts.test_mute_policy import mute
+from tests.unit.alerts.cluster_steps import NIGHT, SYNC, mute, sent
 
 MAIL = CronEntry("mail", 5)
 NOW_MS = 20_000 * DAY_MS

@@ -16,7 +16,7 @@ from leader.model.schedule import UTC
 from leader.problems.job_problems import job_problems
 from leader.problems.problem_rules import find_problems, outage_jobs
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
-from tests.unit.alerts.test_mute_policy import mute
+from tests.unit.alerts.cluster_steps import mute
 
 CHOSEN_WORDS = "call-555-0100"
 SYSTEM = GuardedCrontabLine(

@@ -6,7 +6,7 @@ from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import MAX_STORED_RUNS
 from tests.simulation.alert_cluster import AlertCluster
-from tests.unit.alerts.test_engine import sent
+from tests.unit.alerts.cluster_steps import sent
 
 KEY = "pay", "default"
 

@@ -6,29 +6,21 @@ import pytest
 
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.messages import MAX_SHORT_TEXT_BYTES, AlertMessage
-from leader.alerts.mute_policy import MUTE_KEY, MuteEntry, merge_mutes
+from leader.alerts.mute_policy import MUTE_KEY
 from leader.alerts.notification_policy import Alert
 from leader.alerts.tables import alert_key
 from leader.base.durations import DAY_MS, MINUTE_MS
-from leader.model.mutes import Mute
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
-from tests.unit.alerts.test_delivery import MAX_DELAY_S, missing, pagers, size_limited, working
-from tests.unit.alerts.test_engine import sent
+from tests.unit.alerts.cluster_steps import mute, sent
+from tests.unit.alerts.delivery_cluster import MAX_DELAY_S, missing, pagers, size_limited, working
 
 
 @pytest.fixture
 def cluster() -> AlertCluster:
     """Provide two jobs that run every minute."""
     return AlertCluster([CronEntry("pay", 1), CronEntry("sync", 1)])
-
-
-def mute(cluster: AlertCluster, minutes: int, job: str = "", *, ahead_ms: int = 0) -> None:
-    """Mute from now on, as a node would whose clock is `ahead_ms` ahead."""
-    now_ms = cluster.now_ms + ahead_ms
-    entry = MuteEntry(Mute(job, now_ms, now_ms + minutes * MINUTE_MS), now_ms)
-    cluster.tables.mutes.put(MUTE_KEY, merge_mutes(cluster.tables.mutes.get(MUTE_KEY) or (), [entry]))
 
 
 def unmute(cluster: AlertCluster) -> None:

@@ -5,7 +5,7 @@ import pytest
 from leader.alerts.engine import MISS_DETECTION_MINUTES
 from leader.model.job_status import JobDisableRecord
 from tests.simulation.alert_cluster import AlertCluster
-from tests.unit.alerts.test_engine import NIGHT, sent
+from tests.unit.alerts.cluster_steps import NIGHT, sent
 
 
 def boot_with_unsent_recovery(outage_minutes):

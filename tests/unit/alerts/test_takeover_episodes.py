@@ -1,6 +1,6 @@
 """A delivery from an earlier episode of an alert says nothing about the current sender."""
 
-from tests.unit.alerts.test_delivery import DeliveryCluster, hanging, working
+from tests.unit.alerts.delivery_cluster import DeliveryCluster, hanging, working
 
 
 def fail_recover_and_fail_again(cluster: DeliveryCluster) -> None:

@@ -11,7 +11,7 @@ from leader.base.steps import run_at_once
 from leader.model.cluster_state import ClusterState
 from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.model import Problem
-from tests.unit.display.test_every_problem import FAULTS, SYNC, Cluster
+from tests.unit.display.problem_faults import FAULTS, SYNC, Cluster
 
 DRIFT = Problem("drift", "", election="default")
 

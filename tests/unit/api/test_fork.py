@@ -1,16 +1,15 @@
 """A block belongs to the process that entered it: a forked child neither ends nor prolongs it."""
 
 from pathlib import Path
-from textwrap import indent
 
 import pytest
 
 from leader.model.runs import RunState
 from tests.support.polling import always, until
 from tests.unit.api.applications import GEVENT, application
-from tests.unit.api.fakes import FakeSource, thread
+from tests.unit.api.fakes import MUST_END, FakeSource, thread
+from tests.unit.api.forking_programs import CHILD_STAYS, program
 from tests.unit.api.lease_clock import long_lease_source
-from tests.unit.api.test_watch import MUST_END
 
 ONCE, LEAD = 'once("export")', "run_while_leader()"
 OBSERVATION_S = 0.2
@@ -20,40 +19,12 @@ if os.fork() == 0:
 os.wait()
 say("child has exited")
 """
-CHILD_STAYS = """
-if os.fork() == 0:
-    time.sleep(0.01)  # lets inherited greenlets run
-    say("child is running")
-    wait_for_test()
-    os._exit(0)
-time.sleep(3600)
-"""
 
 
 @pytest.fixture(params=["threads", "gevent", "asyncio"])
 def runtime(request: pytest.FixtureRequest) -> str:
     """Provide each way of running the library."""
     return request.param
-
-
-def program(runtime: str, call: str, body: str) -> str:
-    """Return a program that enters the block `call`, waits for the test, and then runs `body` in it."""
-    if runtime != "asyncio":
-        patch = GEVENT if runtime == "gevent" else ""
-        return f"{patch}with client.{call} as block:\n    wait_for_test()\n{indent(body, '    ')}"
-    return f"""
-async def main():
-    parent = os.getpid()
-    try:
-        async with async_client.{call} as block:
-            await asyncio.to_thread(wait_for_test)
-{indent(body, " " * 12)}
-    finally:
-        if os.getpid() != parent:
-            os._exit(0)  # a forked child that returns to the event loop hangs
-
-asyncio.run(main())
-"""
 
 
 def granting_source() -> FakeSource:

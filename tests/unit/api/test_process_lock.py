@@ -10,8 +10,8 @@ from leader.errors import UsageError
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.unit.api.applications import application
 from tests.unit.api.fakes import serving, thread
+from tests.unit.api.forking_programs import CHILD_STAYS, program
 from tests.unit.api.lease_clock import long_lease_source
-from tests.unit.api.test_fork import CHILD_STAYS, program
 
 
 def test_second_caller_is_locked_out_until_block_ends(path: Path, tmp_path: Path) -> None:

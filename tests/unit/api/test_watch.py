@@ -13,7 +13,7 @@ from leader.api.transport import LeadershipResponse
 from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
-from tests.unit.api.fakes import FakeSource, not_leader_response, thread
+from tests.unit.api.fakes import MUST_END, FakeSource, not_leader_response, thread
 from tests.unit.api.lease_clock import (
     GRACE_S,
     LEASE_S,
@@ -24,8 +24,6 @@ from tests.unit.api.lease_clock import (
     LeaseClock,
     long_lease_source,
 )
-
-MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
 
 def test_leader_block_exposes_term_and_advancing_deadline(path: Path, clock: LeaseClock) -> None:

@@ -15,16 +15,14 @@ from tests.unit.display.examples import (
     NO_MAJORITY,
     PAST,
     PAUSE,
-    default_candidate,
     detailed,
     instance,
     three_machines,
     vote,
 )
+from tests.unit.display.panel_examples import ELECTION, SERVER_DOWN, THREE, with_nodes
 from tests.unit.display.recordings import assert_recorded
-from tests.unit.display.test_panels import SERVER_DOWN, THREE
 
-(ELECTION,) = THREE.elections
 VACANT = replace(ELECTION, leader="", reason="it waits for the last lease to expire")
 
 
@@ -42,12 +40,6 @@ def first_lines(elections, *problems, leaderships=(), view=THREE):
 def led_by(*leaders):
     """Return an election for each leader, named e0, e1 and so on."""
     return [replace(ELECTION, election=f"e{n}", leader=leader) for n, leader in enumerate(leaders)]
-
-
-def with_nodes(*changes):
-    """Return a cluster with one node for each dictionary of changes."""
-    nodes = (replace(default_candidate(f"web-{n}"), **each) for n, each in enumerate(changes, 1))
-    return replace(THREE, nodes=tuple(nodes))
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from tests.unit.display.examples import CLUSTER, DEFAULT, NO_MAJORITY, large
-from tests.unit.display.test_page import DATA, parse_page
+from tests.unit.display.web_page import DATA, parse_page
 
 
 def tiles(view, **query) -> dict[str, list[str]]:

@@ -12,7 +12,7 @@ from leader.model.day_summary import MAX_SLOT_MS, SLOTS, DaySummary, SlotMark, f
 from leader.model.run_log import RunLogGap
 from tests.unit.display.examples import DEFAULT, HEALTHY, PAST
 from tests.unit.display.job_examples import WALL_MS
-from tests.unit.display.test_page import DATA, MANY_JOBS, Element, parse_page
+from tests.unit.display.web_page import DATA, MANY_JOBS, Element, parse_page
 
 EMPTY = DaySummary(WALL_MS, {}, {}, ())
 

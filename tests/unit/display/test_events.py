@@ -9,8 +9,8 @@ from leader.display.table import StyledText
 from leader.display.top.event_log import EventLog
 from leader.display.top.events import agent_events, job_events, leader_events, newest_first
 from leader.model.stop_causes import CANCELLED_WAIT_CODE
+from tests.unit.display.panel_examples import HISTORY, THREE, leadership
 from tests.unit.display.recordings import assert_recorded
-from tests.unit.display.test_panels import HISTORY, THREE, leadership
 
 AT = "2026-11-25T07:50:00Z"
 

@@ -11,10 +11,9 @@ from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
 from tests.unit.display.examples import NO_MAJORITY, detailed, large
 from tests.unit.display.job_examples import WALL_MS
+from tests.unit.display.panel_examples import SERVER_DOWN, THREE, with_nodes
 from tests.unit.display.recordings import assert_recorded
-from tests.unit.display.test_cluster_summary import with_nodes
-from tests.unit.display.test_overview import overview_data
-from tests.unit.display.test_panels import SERVER_DOWN, THREE
+from tests.unit.display.web_page import overview_data
 
 WORDS_PER_LINE = 7
 

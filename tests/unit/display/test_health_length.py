@@ -9,7 +9,8 @@ from leader.display.health import evaluate_health, format_plugin_output
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
 from leader.problems.verdict import NagiosCheckSeverity, Verdict
-from tests.unit.display.test_health import UNANIMOUS, verdict_of
+from tests.unit.display.examples import UNANIMOUS
+from tests.unit.display.health_examples import verdict_of
 
 MUTE = "alerts are muted for 2h"
 LONG_NAME = "ip-10-0-1-{}.eu-west-1.compute.internal"

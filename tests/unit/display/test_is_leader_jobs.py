@@ -16,8 +16,8 @@ from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.display.job_examples import JOBS, WALL_MS
+from tests.unit.display.panel_examples import LEADING, PLAIN_JOB, THREE
 from tests.unit.display.rendering import render
-from tests.unit.display.test_panels import LEADING, PLAIN_JOB, THREE
 
 REPORT = replace(JOBS, jobs=(PLAIN_JOB,))
 NAMES = AnnotationReport(short_names={PLAIN_JOB.job: "sync_orders"})

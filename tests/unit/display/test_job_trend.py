@@ -7,7 +7,7 @@ from leader.display.job_trend import displayed_days, trend_lines, utc_date
 from leader.display.web.chart import MAX_BAR_PX
 from leader.model.job_status import JobDayView, JobTrend
 from tests.unit.display.job_examples import JOBS, SCHEDULED, WALL_MS
-from tests.unit.display.test_page import DATA, parse_page
+from tests.unit.display.web_page import DATA, parse_page
 
 
 def day(age: int, done: int, mean_ms: int | None, max_ms: int | None, failed: int = 0, missed: int = 0):

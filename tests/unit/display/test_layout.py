@@ -6,7 +6,7 @@ import pytest
 
 from leader.display.top.layout import Layout
 from tests.unit.display.examples import large
-from tests.unit.display.test_panels import THREE
+from tests.unit.display.panel_examples import THREE
 
 
 @pytest.mark.parametrize(("height", "lines"), [(20, 3), (27, 3), (28, 4), (40, 7), (100, 7)])

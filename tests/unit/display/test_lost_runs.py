@@ -5,8 +5,8 @@ from dataclasses import replace
 from leader.base.snapshot import StallOrClockJumpView
 from leader.display.health import evaluate_health
 from leader.display.verdict import verdict_messages
-from tests.unit.display.test_every_problem import screens, transmitted
-from tests.unit.display.test_health import MINUTE_MS, job, recovered, verdict_of
+from tests.unit.display.health_examples import MINUTE_MS, job, recovered, verdict_of
+from tests.unit.display.problem_faults import screens, transmitted
 
 MISSED, INTERRUPTED = job("missed", MINUTE_MS), job("interrupted", 2 * MINUTE_MS)
 RECOVERED_JOBS = tuple(replace(recovered(MISSED), job=name) for name in "abcde")

@@ -13,10 +13,10 @@ from leader.display.verdict import verdict_messages
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.problems.model import Problem
 from tests.unit.display.examples import NO_MAJORITY
+from tests.unit.display.health_examples import ALL_HEALTHY, verdict_of
 from tests.unit.display.job_examples import JOBS, SCHEDULED
+from tests.unit.display.problem_faults import screens, transmitted
 from tests.unit.display.rendering import render
-from tests.unit.display.test_every_problem import screens, transmitted
-from tests.unit.display.test_health import ALL_HEALTHY, verdict_of
 
 
 @pytest.mark.parametrize("tolerates", [-1, 0])

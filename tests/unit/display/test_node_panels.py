@@ -12,9 +12,9 @@ from leader.display.top.layout import Layout
 from leader.display.web.cluster_tiles import cluster_tiles
 from tests.unit.display.examples import AWS, PAST, TERM, detailed
 from tests.unit.display.job_examples import WALL_MS
+from tests.unit.display.node_examples import FAULTS, STOPPED, with_third_node
 from tests.unit.display.rendering import render
-from tests.unit.display.test_nodes import FAULTS, STOPPED, with_third_node
-from tests.unit.display.test_status_screen import status_lines, words
+from tests.unit.display.status_screen import status_lines, words
 
 
 def panel_lines(view, cluster_lines: int = 3) -> list[str]:

@@ -10,8 +10,7 @@ from leader.display.top.events import availability_events
 from leader.display.top.outages import AvailabilityChange, ChangeKind, OutageTracker
 from tests.unit.display.examples import detailed
 from tests.unit.display.job_examples import WALL_MS
-from tests.unit.display.test_panels import THREE
-from tests.unit.display.test_top_events import WITHOUT_MAJORITY, with_server, with_silent_node
+from tests.unit.display.panel_examples import THREE, WITHOUT_MAJORITY, with_server, with_silent_node
 
 TWO_NODES = replace(THREE, nodes=THREE.nodes[:2])
 NO_VOTE = with_server(votes=False)

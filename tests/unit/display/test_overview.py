@@ -7,7 +7,7 @@ from rich.cells import cell_len
 
 from leader.base.durations import MINUTE_NS
 from leader.base.snapshot import LeadershipHistoryView, RunView
-from leader.display.top.header import DashboardHeaderData, render_header
+from leader.display.top.header import render_header
 from leader.display.top.layout import Layout
 from leader.display.top.lease_lines import progress_bar
 from leader.display.top.model import DashboardStateCache
@@ -15,8 +15,6 @@ from leader.display.top.widgets import is_utf8
 from leader.display.verdict import verdict_messages
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
 from leader.problems.model import Problem
-from leader.problems.verdict import Verdict
-from tests.support.derived import report_from_status
 from tests.support.polling import eventually
 from tests.unit.display import examples
 from tests.unit.display.examples import (
@@ -31,19 +29,14 @@ from tests.unit.display.examples import (
     large,
     vote,
 )
-from tests.unit.display.fakes import WALL_MS, FakeAgent, screen, shows, top
+from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.display.job_examples import JOBS, SCHEDULED
+from tests.unit.display.web_page import overview_data
 
 ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 FAILING = replace(
     HEALTHY, jobs=tuple(replace(HEALTHY.jobs[1], job=f"job-{number}", in_trouble=True) for number in range(9))
 )
-
-
-def overview_data(view, past=PAST, offline_message=""):
-    """Derive the problems from a view."""
-    verdict = Verdict(view, report_from_status(view, view.jobs, (), WALL_MS))
-    return DashboardHeaderData(view, LeadershipHistoryView(past, ()), verdict, WALL_MS, offline_message)
 
 
 def rendered_lines(view, size=(150, 41), past=PAST, away="", services=None):

@@ -5,7 +5,7 @@ from dataclasses import replace
 from leader.display.short_names import ShortNames
 from leader.display.top.panes import NODES, PANES, DashboardPaneData, filter_and_sort
 from tests.unit.display.examples import node
-from tests.unit.display.test_cluster_summary import with_nodes
+from tests.unit.display.panel_examples import with_nodes
 
 
 def test_nodes_are_sorted_by_their_load_as_a_number() -> None:

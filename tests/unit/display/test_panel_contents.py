@@ -15,9 +15,8 @@ from leader.display.top.layout import Layout
 from leader.display.top.memo import LastResult
 from tests.unit.display.examples import HEALTHY, NO_MAJORITY, detailed, instance, three_machines, vote
 from tests.unit.display.job_examples import FAILED, JOBS, SCHEDULED, WALL_MS
+from tests.unit.display.panel_examples import ELECTION, SERVER_DOWN, THREE, text_of, with_nodes
 from tests.unit.display.recordings import assert_recorded
-from tests.unit.display.test_cluster_summary import ELECTION, with_nodes
-from tests.unit.display.test_panels import SERVER_DOWN, THREE, text_of
 
 
 def panels(view, width=80, lines=3):

@@ -8,7 +8,7 @@ import pytest
 from rich.cells import cell_len
 
 from leader.base.durations import SECOND_NS
-from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView
+from leader.base.snapshot import LeadershipHistoryView
 from leader.display.job_list import JobStatusPresenter
 from leader.display.short_names import ShortNames
 from leader.display.top.cluster_panels import cluster_panels
@@ -22,65 +22,31 @@ from leader.model.job_status import JobDisableRecord, JobRunSummary
 from leader.problems.model import Problem
 from tests.support.polling import eventually
 from tests.unit.display.examples import (
-    CLUSTER,
     DEAD,
     DEFAULT,
     HEALTHY,
-    LED,
     NO_MAJORITY,
     PAUSED,
     TERM,
     UNANIMOUS,
     UNFIT,
     VACANT,
-    default_candidate,
     instance,
     large,
     vote,
 )
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.display.job_examples import JOBS, LINE, SCHEDULED, WALL_MS
-
-THREE = replace(
-    CLUSTER,
-    majority=2,
-    elections=(replace(DEFAULT, votes=tuple(map(vote, "abc"))),),
-    instances=tuple(map(instance, "abc")),
-    nodes=tuple(default_candidate(f"web-{number}") for number in (1, 2, 3)),
-)
-"""Three nodes and three servers. This node, web-2, follows web-1."""
-LEADING = replace(THREE, elections=(replace(LED, votes=LED.votes[:3]),))
-SERVER_DOWN = replace(
+from tests.unit.display.panel_examples import (
+    HISTORY,
+    LEADING,
+    PLAIN_JOB,
+    SERVER_DOWN,
     THREE,
-    tolerates=0,
-    elections=(replace(DEFAULT, votes=(vote("a"), vote("b"), vote("c", "unknown", ""))),),
-    instances=(instance("a"), instance("b"), instance("c", DEAD.format("c"))),
+    leadership,
+    text_of,
+    words_of,
 )
-PLAIN_JOB = JOBS.jobs[2]
-EVENT = {"event": "leader-changed", "at": "2026-11-25T07:52:10Z"}
-
-
-def leadership(node: str, began: str, ended: str = "", cause: str = "", gap_ms=None) -> LeadershipPeriodView:
-    """Build a leadership from times of today. It is 07:52:10."""
-    times = (time and f"2026-11-25T{time}Z" for time in (began, ended))
-    return LeadershipPeriodView("default", TERM, node, *times, 130_000, cause, "the agent's reason", gap_ms)
-
-
-HISTORY = (
-    leadership("web-1", "07:50:00"),
-    leadership("web-3", "07:45:00", "07:49:00", "quorum-lost", 60_000),
-    leadership("web-2", "07:42:10", "07:45:00", "handed-over", 20),
-)
-
-
-def text_of(lines) -> str:
-    """Join screen lines without their styles."""
-    return "\n".join("".join(cell.text for cell in line) for line in lines)
-
-
-def words_of(lines) -> list[str]:
-    """Return each line without its padding."""
-    return [" ".join(line.split()) for line in text_of(lines).splitlines()]
 
 
 def agent_with_jobs(view, count: int) -> FakeAgent:

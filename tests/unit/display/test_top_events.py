@@ -21,10 +21,19 @@ from leader.display.top.events import job_events
 from tests.unit.display.examples import PAST, default_candidate, large
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.display.job_examples import JOBS, WALL_MS
-from tests.unit.display.test_panels import EVENT, HISTORY, SERVER_DOWN, THREE, leadership, words_of
+from tests.unit.display.panel_examples import (
+    EVENT,
+    HISTORY,
+    SERVER_DOWN,
+    THREE,
+    WITHOUT_MAJORITY,
+    leadership,
+    with_server,
+    with_silent_node,
+    words_of,
+)
 
 AWS_DOMAIN = ".eu-west-1.compute.internal"
-WITHOUT_MAJORITY = replace(THREE, tolerates=-1, nodes=())
 
 
 def listed(log: EventLog, view=THREE) -> list[str]:
@@ -46,16 +55,6 @@ def observed(*statuses, offline_before_s=None) -> list[str]:
     for second, view in statuses:
         log.outages.observe(view, WALL_MS + 1000 * second, was_offline=second in (0, offline_before_s))
     return listed(log, statuses[-1][1])
-
-
-def with_silent_node(seconds: int):
-    """Return the cluster in which web-3 was last seen this long ago."""
-    return replace(THREE, nodes=(*THREE.nodes[:2], replace(THREE.nodes[2], seen_ms_ago=1000 * seconds)))
-
-
-def with_server(**changes):
-    """Return the cluster in which server c has changed."""
-    return replace(THREE, instances=(*THREE.instances[:2], replace(THREE.instances[2], **changes)))
 
 
 # Leaders.

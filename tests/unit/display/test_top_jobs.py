@@ -9,26 +9,15 @@ from textual.events import Key
 from leader.display.top import panes
 from leader.display.top.app import TopApp
 from leader.model.job_status import JobOutputView
-from leader.model.run_log import ListedRun, RunListing
+from leader.model.run_log import RunListing
 from tests.support.polling import eventually
-from tests.unit.display.examples import HEALTHY, LED, NO_MAJORITY
-from tests.unit.display.fakes import FakeAgent, screen, shows, top
+from tests.unit.display.examples import HEALTHY, NO_MAJORITY
+from tests.unit.display.fakes import screen, shows, top
 from tests.unit.display.job_examples import FAILED, JOBS, LINE, SCHEDULED, UNNAMED, UNNAMED_COMMANDS, WALL_MS
+from tests.unit.display.top_jobs import LEADING, LOGGED, OLD, agent_with
 from tests.unit.problems.safeguard_examples import healthy_state, report_of
 
-LEADING = replace(HEALTHY, elections=(LED,), jobs=())
 MANY = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=f"job-{number:04}") for number in range(2000)))
-OLD = replace(FAILED, id="old-run", state="done", code=0, started_ms=WALL_MS - 86_400_000)
-LOGGED = ListedRun(
-    **asdict(OLD), job="send-mails", election="default", tick_ms=OLD.started_ms, attempts=1, stop_cause=""
-)
-
-
-def agent_with(report=JOBS, view=LEADING) -> FakeAgent:
-    """Return an agent that has these jobs."""
-    agent = FakeAgent(view)
-    agent.job_report = report
-    return agent
 
 
 async def test_first_screen_formats_only_the_visible_jobs(monkeypatch) -> None:

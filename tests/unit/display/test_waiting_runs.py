@@ -11,7 +11,7 @@ from leader.problems.model import Problem
 from tests.unit.display.fakes import shows, top
 from tests.unit.display.job_examples import FAILED, JOBS, SCHEDULED, WALL_MS
 from tests.unit.display.rendering import render
-from tests.unit.display.test_top_jobs import agent_with
+from tests.unit.display.top_jobs import agent_with
 
 RUN = replace(FAILED, state="running", started_ms=WALL_MS - 60_000, duration_ms=None, code=None)
 UPLOAD = replace(SCHEDULED, job="upload", running=(RUN,), runs=(RUN,), recent=("running",))

@@ -20,15 +20,7 @@ from leader.jobs.crontab.dialects import (
 from leader.jobs.crontab.inventory_lines import to_schedule
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
-
-SYSTEM, USER = "/etc/cron.d/jobs", "/var/spool/cron/crontabs/root"
-GUARDED = "leader once report -- job"
-
-
-def findings(text: str, cron: CronDialect, name: str = SYSTEM) -> list[DoctorFinding]:
-    """Return the warnings and critical findings for a crontab."""
-    found = check_text(name, text, (), replace(HOST, cron=cron))
-    return [finding for finding in found if finding.severity is not FindingSeverity.INFO]
+from tests.unit.doctor.dialect_findings import GUARDED, SYSTEM, USER, findings
 
 
 @pytest.mark.parametrize(("name", "user"), [(SYSTEM, "root "), (USER, "")])

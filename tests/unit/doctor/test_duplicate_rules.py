@@ -7,7 +7,7 @@ import pytest
 from leader.jobs.crontab.dialects import BUSYBOX
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
-from tests.unit.doctor.test_crontab_pitfalls import diagnose
+from tests.unit.doctor.crontab_findings import diagnose
 
 AT_2, AT_3 = "0 2 * * * root ", "0 3 * * * root "
 NAMED = f"{ONCE}{AT_2}LEADER_JOB=a "

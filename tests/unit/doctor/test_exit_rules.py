@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
-from tests.unit.doctor.test_crontab_pitfalls import diagnose
+from tests.unit.doctor.crontab_findings import diagnose
 
 DAILY = "0 6 * * * "
 GUARDED = ONCE + DAILY

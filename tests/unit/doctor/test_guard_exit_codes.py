@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.doctor.test_crontab_pitfalls import diagnose
+from tests.unit.doctor.crontab_findings import diagnose
 
 DAILY = "0 6 * * * "
 

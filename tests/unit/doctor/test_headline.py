@@ -9,7 +9,7 @@ from leader.display.table import format_plain
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.problems.verdict import PENDING_MESSAGE
 from tests.unit.display.examples import DEFAULT
-from tests.unit.display.test_health import job, verdict_of
+from tests.unit.display.health_examples import job, verdict_of
 
 HEALTHY = verdict_of()
 FAILING_JOB = verdict_of(jobs=(replace(job("failed", 0), in_trouble=True),))

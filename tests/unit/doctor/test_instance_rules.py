@@ -7,43 +7,20 @@ import pytest
 from leader.base.durations import DAY_MS, MILLISECOND_NS
 from leader.doctor import DoctorFinding
 from leader.doctor.instances import (
-    QuorumProbeResults,
     check_instances,
     describe_latency,
     min_lease_ms,
 )
 from leader.doctor.probe import RedisClockOffset, RedisProbeResult
-from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.election.rules.quorum import JointQuorum
 from leader.model.server_hosts import ServerHosts, ServerLauncher
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisProblem
-
-LEASE_MS = 10_000
-NOW_MS = 1_790_000_000_000
-
-
-def healthy_probe(name: str, **more: object) -> RedisProbeResult:
-    """Build the probe result of a healthy instance, with these fields overridden."""
-    values: dict[str, object] = {
-        "server": "Redis 7.2.4",
-        "process": f"{name}:x",
-        "connect_ns": MILLISECOND_NS,
-        "heartbeats_ns": (MILLISECOND_NS,),
-        "clocks": (RedisClockOffset(0, 1), RedisClockOffset(0, 1)),
-    }
-    return RedisProbeResult(name, f"redis://{name}:6379/0", "default", **(values | more))
+from tests.unit.doctor.probe_examples import NOW_MS, healthy_probe, quorum_of
 
 
 def findings_for(*examined: RedisProbeResult) -> list[DoctorFinding]:
     """Return the findings for these instances plus two healthy ones."""
     return check_instances(quorum_of(*examined, healthy_probe("r8"), healthy_probe("r9")), NOW_MS)
-
-
-def quorum_of(*examined: RedisProbeResult) -> QuorumProbeResults:
-    """Build the probe results of a quorum of these instances."""
-    voters = JointQuorum((tuple(one.name for one in examined),))
-    return QuorumProbeResults(examined, QuorumCompatibilityKey(1, "f", LEASE_MS), voters)
 
 
 @pytest.mark.parametrize(

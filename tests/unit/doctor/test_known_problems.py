@@ -10,9 +10,9 @@ from leader.doctor.known_problems import RESTATEMENTS
 from leader.manual.findings import finding_codes
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
+from tests.unit.display.health_examples import verdict_of
+from tests.unit.display.problem_faults import transmitted
 from tests.unit.display.rendering import render
-from tests.unit.display.test_every_problem import transmitted
-from tests.unit.display.test_health import verdict_of
 
 STOPPED = Problem(ProblemKind.SERVER_DOWN, "r1 refuses connections", advice="start r1", subject="r1")
 NO_MAJORITY = Problem(ProblemKind.NO_MAJORITY, "no majority", own_remedy="start r1")

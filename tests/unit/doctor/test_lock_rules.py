@@ -6,7 +6,7 @@ from leader.cli.crontab_files import check_files
 from leader.jobs.crontab.crontab_file import CrontabFile
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST
-from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
+from tests.unit.doctor.crontab_findings import GUARDED, diagnose
 
 
 @pytest.mark.parametrize(

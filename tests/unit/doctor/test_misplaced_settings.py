@@ -7,8 +7,8 @@ from leader.jobs.crontab.crontab_file import load_crontab
 from leader.model.inventory import SETTING_IGNORED
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST
-from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
-from tests.unit.jobs.crontab.test_task_names import scanned
+from tests.unit.doctor.crontab_findings import GUARDED, diagnose
+from tests.unit.jobs.crontab.scanned_lines import scanned
 
 
 @pytest.mark.parametrize(

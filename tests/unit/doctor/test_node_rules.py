@@ -16,19 +16,7 @@ from leader.doctor.nodes import (
 )
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.membership.entry import NodeRegistryEntry
-from tests.unit.doctor.test_instance_rules import NOW_MS, healthy_probe, quorum_of
-
-ENTRY = NodeRegistryEntry(
-    "web-1",
-    __version__,
-    1,
-    0,
-    "1",
-    contends=True,
-    sees_majority=True,
-    priorities={"default": 1},
-    processes={"r1:6379/0": "p1", "r2:6379/0": "p2"},
-)
+from tests.unit.doctor.probe_examples import ENTRY, NOW_MS, healthy_probe, quorum_of
 
 
 def cluster_data(*entries: NodeRegistryEntry, **more: object) -> ClusterDiagnosticData:

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import BARE, EVERY, HOST, PROGRAM
-from tests.unit.doctor.test_crontab_pitfalls import GUARDED, MONTH_END, diagnose
+from tests.unit.doctor.crontab_findings import GUARDED, MONTH_END, diagnose
 
 PIPEFAIL = "LEADER_SHELL=/bin/bash; set -o pipefail; "
 FILTER = "{ grep -v done || test $? = 1; }"

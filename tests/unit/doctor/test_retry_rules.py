@@ -3,7 +3,7 @@
 import pytest
 
 from tests.unit.doctor.crontab_cases import ONCE
-from tests.unit.doctor.test_crontab_pitfalls import diagnose
+from tests.unit.doctor.crontab_findings import diagnose
 
 DAILY = "0 6 * * * "
 RETRYING = "leader once a --retries 2 -c 'job'"

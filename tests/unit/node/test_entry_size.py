@@ -31,7 +31,7 @@ from leader.model.node_cron import NodeCronStatus
 from leader.node.own_entry import encode_within_limit
 from leader.problems.kinds import ALERTED_KINDS
 from tests.unit.agent.offline_agent import offline_agent
-from tests.unit.node.test_published_candidacy import published_entry
+from tests.unit.node.published_entries import published_entry
 
 SPARE_CHARS = 320
 """Room for further fields. A new field takes its size from this, since a released limit cannot shrink."""

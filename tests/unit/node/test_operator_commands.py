@@ -10,14 +10,13 @@ from leader.base import clock
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import LeadershipEndCause
 from leader.errors import Refused
-from leader.http_server.peers import PeerCredentials
 from leader.membership.entry import encode
 from leader.node.pause import NodePause, PauseStore
 from tests.support.polling import eventually
 from tests.unit.agent.offline_agent import offline_agent, register_node_b
-from tests.unit.membership.test_registry import ENTRY
+from tests.unit.membership.entry_example import ENTRY
+from tests.unit.node.credentials import OPERATOR
 
-OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
 LEASE_MS = 300_000
 
 

@@ -18,7 +18,7 @@ from leader.node import former_cluster, origin_monitor
 from leader.node.former_cluster import RivalTracker, former_server
 from leader.node.origin import FILE, Origin, update_origin
 from tests.unit.agent.offline_agent import offline_agent
-from tests.unit.membership.test_registry import ENTRY
+from tests.unit.membership.entry_example import ENTRY
 
 URLS = ["redis://:secret@r1", "redis://:secret@r2", "redis://:secret@r3"]
 OTHER_URLS = ["redis://r4", "redis://r5", "redis://r6"]

@@ -5,13 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from leader.election.rules.events import LeadershipEndCause
-from leader.membership.entry import NOTIFICATIONS, SYNC_FAILING, decode
+from leader.membership.entry import NOTIFICATIONS, SYNC_FAILING
 from tests.unit.agent.offline_agent import offline_agent
-
-
-def published_entry(agent):
-    """Return the agent's entry, as another node would read it."""
-    return decode("a", agent._make_worker_context({}).registration())
+from tests.unit.node.published_entries import published_entry
 
 
 async def test_node_contends_until_it_is_paused_even_if_it_only_watches_one_election(tmp_path):

@@ -10,7 +10,7 @@ from leader.errors import Refused
 from leader.model.runs import RunRecord, RunState
 from leader.node.step_down import StepDownRequest
 from tests.unit.agent.offline_agent import offline_agent
-from tests.unit.node.test_operator_commands import OPERATOR
+from tests.unit.node.credentials import OPERATOR
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from leader.problems.kinds import ALERTED_KINDS, PROPERTIES, AlertTable, propert
 from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
 from leader.problems.safeguards import SafeguardName
-from tests.unit.display.test_every_problem import FAULTS, SYNC, Cluster
+from tests.unit.display.problem_faults import FAULTS, SYNC, Cluster
 
 RELEASED_TABLES = {
     "alerts": "no-majority no-leader leader-not-ready server-down failed stopped interrupted missed stuck "

@@ -30,7 +30,7 @@ from tests.support.polling import eventually
 from tests.unit.display.examples import HEALTHY as LARGE_VIEW
 from tests.unit.display.fakes import FakeAgent, shows, top
 from tests.unit.display.rendering import render
-from tests.unit.display.test_overview import overview_data
+from tests.unit.display.web_page import overview_data
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node, with_view
 
 HEALTHY = healthy_state("abc")

@@ -6,7 +6,7 @@ import pytest
 
 from leader.display.services import service_lines
 from leader.model.cluster_state import NodeConditions
-from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, service_statuses
+from leader.model.services import ServiceMoveBlockReason, service_statuses
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import AlertResolution, Problem
 from leader.problems.service_problems import (
@@ -17,11 +17,8 @@ from leader.problems.service_problems import (
     service_problems,
 )
 from tests.simulation.alert_cluster import AlertCluster
+from tests.unit.problems.service_examples import FAILING, STABLE, STARTED, WAITING
 
-WAITING = ServiceReport("default", "worker", ServiceState.WAITING)
-STARTED = replace(WAITING, state=ServiceState.RUNNING)
-STABLE = replace(STARTED, is_stable=True)
-FAILING = replace(WAITING, state=ServiceState.FAILING, exit_code=3, failed_ms=1000)
 DOWN = Problem(ProblemKind.SERVICE_DOWN, "", election="default", node="a", subject="worker")
 
 

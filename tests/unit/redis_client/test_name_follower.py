@@ -17,7 +17,7 @@ from tests.integration.instances_on_servers import CONFIGURATION, TIMEOUT_NS, ad
 from tests.support.agents import quorum_of
 from tests.support.polling import eventually
 from tests.support.ports import free_port
-from tests.unit.redis_client.test_resolver import FakeResolver
+from tests.unit.redis_client.fake_resolver import FakeResolver
 
 OLD, OLD_ALIAS, NEW = "127.0.0.11", "127.0.0.21", "127.0.0.12"
 

@@ -11,7 +11,7 @@ import pytest
 
 from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES
 from leader.redis_client.problems import RedisErrorContext, explain_failure
-from tests.unit.test_error_texts import PYTHON_TEXT
+from tests.unit.python_errors import PYTHON_TEXT
 
 CONTEXT = RedisErrorContext("10.0.0.11:7380/0", "10.0.0.11:7380", "prod", tls=True)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from leader.admin.reconfigure.cluster_state import change_blockers
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
-from tests.unit.membership.test_registry import ENTRY
+from tests.unit.membership.entry_example import ENTRY
 
 WALL_MS = 1_790_000_100_000
 BEFORE, LIST = ("x", "y", "z"), ("x", "v", "w")

@@ -1,13 +1,12 @@
 """The steps of a change, for each way of writing [quorum]."""
 
 import re
-import tomllib
 
 import pytest
 
-from leader.admin.reconfigure.plan import ParsedConfigFile, make_plan
-from leader.config.load import from_document
+from leader.admin.reconfigure.plan import make_plan
 from leader.errors import LeaderError
+from tests.unit.admin.reconfigure.config_files import config_file
 
 URLS = ["redis://a", "redis://b", "redis://c"]
 TAIL = '\n# the node\n[node]\nname = "web1"  # its name\n'
@@ -24,12 +23,6 @@ LAYOUTS = [
     '[quorum]\ngeneration = 2\nlease = "15s"\ninstances = ["redis://a", "redis://b", "redis://c"]\n'
     '[quorum.previous]\ninstances = ["redis://a"]\n' + TAIL,
 ]
-
-
-def config_file(layout: str) -> ParsedConfigFile:
-    """Parse a file with this text after the cluster name."""
-    text = f'# top\ncluster = "prod"\n{layout}'
-    return ParsedConfigFile(text, from_document(tomllib.loads(text), "leader.toml"))
 
 
 @pytest.mark.parametrize("layout", LAYOUTS, ids=map(str, range(len(LAYOUTS))))

@@ -7,7 +7,7 @@ import pytest
 from leader.admin.reconfigure import change
 from leader.admin.reconfigure.plan import make_plan
 from leader.errors import Refused
-from tests.unit.admin.reconfigure.test_change_plan import config_file
+from tests.unit.admin.reconfigure.config_files import config_file
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from tests.rules.driver import (
     held,
     released,
 )
-from tests.unit.election.rules.test_successors_selector import Report
+from tests.unit.election.rules.handover_reports import Report
 
 LEASE_NS, HEARTBEAT_NS = LEASE_MS * MILLISECOND_NS, HEARTBEAT_MS * MILLISECOND_NS
 STEP_NS = 10 * MILLISECOND_NS

@@ -8,7 +8,7 @@ from leader.base.durations import SECOND_NS
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import CandidateNode
 from leader.election.rules.successors import MAX_DOUBLINGS, PreemptionPolicy
-from tests.unit.election.rules.test_successors_selector import Report
+from tests.unit.election.rules.handover_reports import Report
 
 LEASE_NS, DELAY_NS = 10 * SECOND_NS, 30 * SECOND_NS
 START = 1000 * SECOND_NS

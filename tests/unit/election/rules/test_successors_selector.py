@@ -1,21 +1,15 @@
 """The successor that a leader prefers among the nodes that can lead."""
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import pytest
 
 from leader.election.rules.events import CandidateNode
 from leader.election.rules.successors import SuccessorChoice, SuccessorSelector
+from tests.unit.election.rules.handover_reports import Report
 
 LEASE_NS = 1000
 NOW = 50 * LEASE_NS
-
-
-@dataclass(frozen=True)
-class Report:
-    """What a hand-over policy publishes."""
-
-    ranks_last: bool
 
 
 def make_selector(*descriptions: str) -> SuccessorSelector:

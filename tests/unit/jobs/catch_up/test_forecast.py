@@ -11,7 +11,7 @@ from leader.jobs.catch_up.planner import LateRunPlanner
 from leader.membership.registry import NodeRegistry
 from leader.model.inventory import CrontabInventory
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
-from tests.unit.jobs.catch_up.test_late_run_selection import DAILY, KEY, TICK_MS, entry, history_of
+from tests.unit.jobs.catch_up.daily_job import DAILY, KEY, TICK_MS, entry, history_of
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from leader.jobs.claims.tick_claim import JobClaimDecision
 from leader.model.gap import late_nonce_prefix
 from leader.model.runs import RunState
 from tests.support.fake_job_history import history_in_memory
-from tests.unit.jobs.claims import test_coordinator as coordinator
+from tests.unit.jobs.claims import fake_workers
 from tests.unit.jobs.claims.claim_driver import HOLDER, NAMES, ClaimDriver, claim_request, other_run
 
 DELAY_MS = 7_200_000
@@ -71,7 +71,7 @@ async def test_late_call_that_would_overlap_leaves_the_miss_in_the_history() -> 
     history = history_in_memory()
     history.record(replace(other_run(before_ms=60_000), node="a"), 45_000)
     history.record_missed(KEY, LATE.tick_ms, "a")
-    jobs = coordinator.make_coordinator(history=history)
+    jobs = fake_workers.make_coordinator(history=history)
     jobs.call_listeners.append(lambda _request: pytest.fail("a late call is no evidence about cron"))
     assert (await jobs.claim(replace(LATE, overlaps=False))).decision is JobClaimDecision.OVERLAPS
     assert [run.state for run in history.get(KEY).runs] == ["missed", "running"]
@@ -79,10 +79,10 @@ async def test_late_call_that_would_overlap_leaves_the_miss_in_the_history() -> 
 
 async def test_start_is_on_disk_when_the_claim_is_granted(tmp_path: Path) -> None:
     """A job that is not in the file causes no write."""
-    starts, request = StartRecordFile(tmp_path, "c"), coordinator.claim_request("report")
+    starts, request = StartRecordFile(tmp_path, "c"), fake_workers.claim_request("report")
     starts.record = StartRecord({KEY: 0})
-    jobs = coordinator.make_coordinator(saved_starts=starts)
-    assert (await jobs.claim(coordinator.claim_request("other"))).decision is JobClaimDecision.YOURS
+    jobs = fake_workers.make_coordinator(saved_starts=starts)
+    assert (await jobs.claim(fake_workers.claim_request("other"))).decision is JobClaimDecision.YOURS
     assert StartRecordFile(tmp_path, "c").record == StartRecord()
     assert (await jobs.claim(request)).decision is JobClaimDecision.YOURS
     assert StartRecordFile(tmp_path, "c").record.last_start_ms == {KEY: request.tick_ms}
@@ -93,6 +93,6 @@ async def test_start_that_cannot_be_saved_is_refused_and_recorded_as_interrupted
     history = history_in_memory()
     starts = StartRecordFile(tmp_path / "missing", "c")
     starts.record = StartRecord({KEY: 0})
-    jobs = coordinator.make_coordinator(history=history, saved_starts=starts)
-    assert (await jobs.claim(coordinator.claim_request("report"))).decision is JobClaimDecision.UNSAVED
+    jobs = fake_workers.make_coordinator(history=history, saved_starts=starts)
+    assert (await jobs.claim(fake_workers.claim_request("report"))).decision is JobClaimDecision.UNSAVED
     assert history.get(KEY).failure.state == RunState.INTERRUPTED

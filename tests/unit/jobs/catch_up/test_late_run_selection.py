@@ -16,24 +16,12 @@ from leader.jobs.catch_up.selection import (
 from leader.jobs.history.status_builder import job_status
 from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms, late_nonce_prefix
 from leader.model.inventory import GuardedCrontabLine
-from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import RunRecord, RunState
 from leader.model.schedule import Schedule, TimeZone
+from tests.unit.jobs.catch_up.daily_job import DAILY, TICK_MS, entry, history_of
 
-TICK_MS = 20_000 * DAY_MS
-KEY = "backup", "default"
-DAILY = GuardedCrontabLine("backup", schedule=Schedule("0 0 * * *", 1, 1), catch_up_ms=6 * HOUR_MS)
 AT_TWO = GuardedCrontabLine("backup", schedule=Schedule("0 2 * * *", 1, 1 << 2))
-
-
-def entry(state: str, after_ms: int, nonce: str = "") -> JobHistoryEntry:
-    """Return a run that was called this long after the scheduled time."""
-    return JobHistoryEntry(nonce or f"run{after_ms}", state, "a", 1, TICK_MS + after_ms, TICK_MS + after_ms)
-
-
-def history_of(*runs: JobHistoryEntry) -> JobHistory:
-    """Return a history with these runs."""
-    return JobHistory(KEY).with_runs(runs)
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from leader.model.schedule import Schedule
 from leader.problems.kinds import ProblemKind
 from leader.problems.problem_rules import find_problems
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
-from tests.unit.alerts.test_engine import sent
+from tests.unit.alerts.cluster_steps import sent
 from tests.unit.problems.safeguard_examples import (
     UNRESOLVED,
     healthy_state,

@@ -27,7 +27,7 @@ from leader.model.job_status import MissedRunStatus
 from tests.support.doctor import check_text
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
-from tests.unit.jobs.crontab.test_scanner import HOST, JOBS, SHELL, SPOOL, scan
+from tests.unit.jobs.crontab.crontab_tree import HOST, JOBS, SHELL, SPOOL, scan
 
 SOCKET, USER = "/run/leader/leader.sock", current_user()
 OTHER_USER = "root" if USER == "nobody" else "nobody"

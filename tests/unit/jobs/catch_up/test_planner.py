@@ -16,7 +16,7 @@ from leader.model.job_history import JobHistory
 from leader.model.job_names import EXACT_NAMES
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.run_details import RunStage, RunTicket
-from tests.unit.jobs.catch_up.test_late_run_selection import DAILY, TICK_MS, entry
+from tests.unit.jobs.catch_up.daily_job import DAILY, TICK_MS, entry
 
 JOBS = "dump", "upload", "cleanup"
 """They are due ten minutes apart."""

@@ -10,7 +10,7 @@ from leader.jobs.history.store import JobHistoryStore
 from leader.model.job_status import JobDisableRecord
 from tests.support.fake_job_history import InMemoryRecords, no_crontabs
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
-from tests.unit.jobs.claims.test_coordinator import claim_request, make_coordinator
+from tests.unit.jobs.claims.fake_workers import claim_request, make_coordinator
 
 KEY = record_key(("report", "default"))
 DISABLED = JobDisableRecord(0, None, "maintenance", "root", "a")

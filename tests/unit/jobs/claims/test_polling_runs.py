@@ -8,7 +8,7 @@ from leader.base import clock
 from leader.base.durations import SECOND_NS
 from leader.jobs.claims.run_tracker import RECONNECT_TIMEOUT_NS, JobRunTracker
 from leader.model.runs import RunRecord, RunState
-from tests.unit.jobs.claims.test_coordinator import NAMES, FakeJobWorker, make_coordinator
+from tests.unit.jobs.claims.fake_workers import NAMES, FakeJobWorker, make_coordinator
 
 RUN = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
 LIMIT = 190

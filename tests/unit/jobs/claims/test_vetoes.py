@@ -14,7 +14,7 @@ from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.runs import RunState
 from tests.support.fake_job_history import history_in_memory
 from tests.support.polling import eventually
-from tests.unit.jobs.claims.test_coordinator import (
+from tests.unit.jobs.claims.fake_workers import (
     LEADING_CLUSTER,
     claim_request,
     make_coordinator,

@@ -13,8 +13,7 @@ from leader.election.rules.events import PreemptionDeferred
 from leader.jobs.cron_failover.blackout_monitor import HandoverBlackoutMonitor, wait_for_blackouts
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.schedule import Schedule
-from tests.unit.jobs.cron_failover.test_detector import IS_LEADER, LINE, START_MS, node
-from tests.unit.jobs.cron_failover.test_personal_lines import PERSONAL, SYSTEM
+from tests.unit.jobs.cron_failover.line_examples import IS_LEADER, LINE, PERSONAL, START_MS, SYSTEM, node
 
 SHORT, LONG = {*range(10), *range(57, 60)}, {*range(45), *range(57, 60)}
 

@@ -7,10 +7,7 @@ import pytest
 from leader.jobs.cron_failover.personal_lines import state_by_personal_lines
 from leader.model.cron_readiness import CronReadiness
 from leader.model.node_cron import NodeCronSnapshot
-from tests.unit.jobs.cron_failover.test_detector import IS_LEADER, node
-
-SYSTEM = replace(IS_LEADER, is_claiming=True)
-PERSONAL = replace(SYSTEM, job="own", may_claim=False, file="/var/spool/cron/crontabs/www-data")
+from tests.unit.jobs.cron_failover.line_examples import PERSONAL, SYSTEM, node
 
 
 @pytest.mark.parametrize(

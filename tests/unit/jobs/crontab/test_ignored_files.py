@@ -10,7 +10,7 @@ from leader.jobs.crontab.dialects import CRONIE, DEBIAN
 from leader.jobs.inventory.wire import encode_inventory
 from leader.model.inventory import MAX_ISSUES, CrontabIssue
 from tests.support.doctor import check_file
-from tests.unit.jobs.crontab.test_scanner import HOST, JOBS, LINE, SHELL, SPOOL, scan, tree  # noqa: F401 - a fixture
+from tests.unit.jobs.crontab.crontab_tree import HOST, JOBS, LINE, SHELL, SPOOL, scan
 
 BASH, NAMED = "SHELL=/bin/bash\n", "@daily root LEADER_JOB=pay pay\n"
 MALFORMED = {
@@ -32,7 +32,7 @@ def jobs(lines) -> list[str]:
 
 
 @pytest.mark.parametrize(("text", "code"), MALFORMED.items(), ids=range(len(MALFORMED)))
-def test_malformed_line_makes_only_debians_cron_ignore_the_file(tree, text, code):  # noqa: F811
+def test_malformed_line_makes_only_debians_cron_ignore_the_file(tree, text, code):
     """The cause is also a finding, which is all that an older agent reads."""
     tree.write(LINE + text)
     inventory = scan(tree)
@@ -43,13 +43,13 @@ def test_malformed_line_makes_only_debians_cron_ignore_the_file(tree, text, code
     assert not scan(tree, CRONIE).ignored_files
 
 
-def test_cause_is_the_finding_of_the_malformed_line(tree):  # noqa: F811
+def test_cause_is_the_finding_of_the_malformed_line(tree):
     """Cron accepts a sixth field, whose finding has the code of an invalid schedule."""
     tree.write(f"{SHELL}* * * * * root 5 job\n@daily no-such-user true\n")
     assert scan(tree).ignored_files == (CrontabIssue("crontab-user-unknown", JOBS, 3),)
 
 
-def test_cause_is_published_however_many_findings_precede_it(tree):  # noqa: F811
+def test_cause_is_published_however_many_findings_precede_it(tree):
     """Without it, an older sender would resolve the alert."""
     tree.write("@daily root leader once a -- date +%F\n" * MAX_ISSUES + "* * root true\n")
     inventory = scan(tree)
@@ -59,7 +59,7 @@ def test_cause_is_published_however_many_findings_precede_it(tree):  # noqa: F81
 
 
 @pytest.mark.parametrize("cron", [DEBIAN, CRONIE], ids=lambda cron: cron.name)
-def test_file_with_a_wrong_mode_is_ignored(tree, cron):  # noqa: F811
+def test_file_with_a_wrong_mode_is_ignored(tree, cron):
     """The scan stays complete, so the leader hands over."""
     tree.write(LINE, mode=0o666)
     inventory = scan(tree, cron)
@@ -68,7 +68,7 @@ def test_file_with_a_wrong_mode_is_ignored(tree, cron):  # noqa: F811
 
 
 @pytest.mark.needs("root")
-def test_spooled_crontab_of_another_owner_is_ignored_and_explained(tree):  # noqa: F811
+def test_spooled_crontab_of_another_owner_is_ignored_and_explained(tree):
     """The alert recommends the doctor, which must then know the cause."""
     path = tree.write(LINE.replace("root ", ""), f"{SPOOL}/root")
     os.chown(path, 12345, 0)
@@ -79,21 +79,21 @@ def test_spooled_crontab_of_another_owner_is_ignored_and_explained(tree):  # noq
 
 @pytest.mark.parametrize("name", [f"{SPOOL}/nobody", f"{JOBS}.disabled", f"{JOBS}.cron"])
 @pytest.mark.parametrize("text", [f"{LINE}* * true\n", SHELL + BASH + NAMED], ids=["typo", "second shell"])
-def test_unprivileged_or_misnamed_file_lists_no_broken_line(tree, name, text):  # noqa: F811
+def test_unprivileged_or_misnamed_file_lists_no_broken_line(tree, name, text):
     """Any user can write the former, and cron has never run the latter."""
     tree.write(text, name)
     inventory = scan(tree)
     assert (inventory.ignored_files, inventory.ignored_lines, inventory.unguarded_lines) == ((), (), ())
 
 
-def test_ignored_lines_omit_jobs_that_run_from_another_file_or_could_never_run(tree):  # noqa: F811
+def test_ignored_lines_omit_jobs_that_run_from_another_file_or_could_never_run(tree):
     """Neither has stopped."""
     tree.write(LINE)
     tree.write(f"{LINE}{SHELL}{NAMED}@daily nobody LEADER_JOB=refused true\n", f"{JOBS}-copy", 0o666)
     assert jobs(scan(tree).ignored_lines) == ["pay"]
 
 
-def test_lines_below_a_second_shell_keep_the_names_that_they_had(tree):  # noqa: F811
+def test_lines_below_a_second_shell_keep_the_names_that_they_had(tree):
     """A line with a guard of its own is not affected, and the launcher needs none."""
     lines = f"{NAMED}@hourly root unnamed\n"
     tree.write(SHELL + lines)
@@ -104,13 +104,13 @@ def test_lines_below_a_second_shell_keep_the_names_that_they_had(tree):  # noqa:
 
 
 @pytest.mark.parametrize(("line", "expected"), [(NAMED, ["pay"]), ("@daily root rotate\n", [])])
-def test_later_section_is_unguarded_by_mistake_only_if_it_has_job_settings(tree, line, expected):  # noqa: F811
+def test_later_section_is_unguarded_by_mistake_only_if_it_has_job_settings(tree, line, expected):
     """Otherwise it may be meant for every node."""
     tree.write(f"{SHELL}@daily root first\n{BASH}{line}")
     assert jobs(scan(tree).unguarded_lines) == expected
 
 
-def test_line_that_cron_rejects_is_not_listed_as_unguarded(tree):  # noqa: F811
+def test_line_that_cron_rejects_is_not_listed_as_unguarded(tree):
     """It runs nowhere."""
     tree.write(f"{SHELL}{BASH}{NAMED}@daily no-such-user LEADER_JOB=other true\n")
     assert jobs(scan(tree, CRONIE).unguarded_lines) == ["pay"]
@@ -118,7 +118,7 @@ def test_line_that_cron_rejects_is_not_listed_as_unguarded(tree):  # noqa: F811
     assert (jobs(inventory.unguarded_lines), jobs(inventory.ignored_lines)) == ([], ["pay", "other"])
 
 
-def test_all_kinds_of_lines_share_one_limit(tree, monkeypatch):  # noqa: F811
+def test_all_kinds_of_lines_share_one_limit(tree, monkeypatch):
     """A reader rejects an inventory with more schedules than that."""
     monkeypatch.setattr(scanner, "MAX_LINES", 3)
     tree.write(LINE)
@@ -128,7 +128,7 @@ def test_all_kinds_of_lines_share_one_limit(tree, monkeypatch):  # noqa: F811
     assert list(map(len, (inventory.lines, inventory.unguarded_lines, inventory.ignored_lines))) == [1, 1, 1]
 
 
-def test_healthy_inventory_has_no_key_for_broken_lines(tree):  # noqa: F811
+def test_healthy_inventory_has_no_key_for_broken_lines(tree):
     """So its digest is that of an older agent."""
     tree.write(LINE)
     text = encode_inventory(scan(tree))

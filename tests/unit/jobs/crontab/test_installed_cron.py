@@ -3,7 +3,6 @@
 import pwd
 import shutil
 import time
-from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,16 +16,7 @@ from leader.jobs.crontab.syntax import parse_crontab
 from leader.jobs.crontab.time_zones import machine_zone
 from leader.model.job_status import JobStatus
 from tests.support.inventories import CrontabTree
-
-DEBIAN_BINARY = {"usr/sbin/cron": "\0this crontab file will be ignored\0"}
-
-
-def install(root: Path, files: Mapping[str, str]) -> Path:
-    """Write files below `root`, and return it."""
-    for name, text in files.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(text)
-    return root
+from tests.unit.jobs.crontab.cron_files import DEBIAN_BINARY, install
 
 
 @pytest.mark.needs("busybox-crond")

@@ -18,7 +18,7 @@ from leader.jobs.inventory.wire import decode_inventory, encode_inventory
 from leader.model.inventory import MAX_ISSUES, CrontabIssue
 from leader.model.schedule import UTC
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_scanner import HOST, SPOOL
+from tests.unit.jobs.crontab.crontab_tree import HOST, SPOOL
 
 GUEST, PERMITTED, ROOT = (f"{SPOOL}/{user}" for user in ("nobody", "daemon", "root"))
 LATER = f"{SPOOL}/sys"

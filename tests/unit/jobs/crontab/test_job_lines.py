@@ -23,7 +23,7 @@ from leader.model.job_status import JobStatus, JobStatusReport
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
 from tests.unit.display.job_examples import JOBS, LINE
-from tests.unit.jobs.crontab.test_scanner import SHELL, SPOOL, scan
+from tests.unit.jobs.crontab.crontab_tree import SHELL, SPOOL, scan
 
 
 @pytest.mark.parametrize(("schedule", "expected"), [("0 2 * * *", ["backup --all"]), ("0 3 * * *", [])])

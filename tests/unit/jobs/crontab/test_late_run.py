@@ -25,8 +25,8 @@ from leader.jobs.crontab.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.model.job_status import JobStatus
 from tests.support.inventories import CrontabTree
 from tests.support.scheduler import scheduler_crontab
-from tests.unit.jobs.crontab.test_installed_cron import install
-from tests.unit.jobs.crontab.test_scanner import JOBS, SPOOL
+from tests.unit.jobs.crontab.cron_files import install
+from tests.unit.jobs.crontab.crontab_tree import JOBS, SPOOL
 
 USER = current_user()
 RUN_LINE = """

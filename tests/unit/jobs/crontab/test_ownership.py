@@ -19,7 +19,7 @@ from leader.jobs.crontab.scanner import CrontabScanner
 from leader.model.schedule import UTC
 from tests.support.doctor import check_file
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_scanner import HOST, JOBS, SHELL, SPOOL, scan
+from tests.unit.jobs.crontab.crontab_tree import HOST, JOBS, SHELL, SPOOL, scan
 
 UNPARSED = "leader is-leader; f() { :; }"
 """Our parser knows no functions, so it asks the shell about this line."""

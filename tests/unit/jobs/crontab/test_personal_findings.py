@@ -9,9 +9,9 @@ from leader.jobs.inventory.wire import encode_inventory
 from leader.model.inventory import MAX_ISSUES, PERSONAL_UNGUARDED, SOCKET_DENIED, CrontabIssue
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 from tests.support.inventories import CrontabTree
-from tests.unit.alerts.test_engine import sent
-from tests.unit.jobs.crontab.test_scanner import JOBS, SPOOL, scan
-from tests.unit.problems.test_crontab_problems import problems_for
+from tests.unit.alerts.cluster_steps import sent
+from tests.unit.jobs.crontab.crontab_tree import JOBS, SPOOL, scan
+from tests.unit.problems.published_crontabs import problems_for
 
 PERSONAL = f"{SPOOL}/nobody"
 HALF_GUARDED = "leader is-leader && cd /srv; job secret\n"

@@ -8,8 +8,8 @@ from leader.base.durations import DAY_MS
 from leader.doctor import FindingSeverity
 from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, LEADER_CRON, parse_schedule
 from tests.support.inventories import CrontabTree
-from tests.unit.doctor.test_dialect_rules import GUARDED, findings
-from tests.unit.jobs.crontab.test_scanner import scan
+from tests.unit.doctor.dialect_findings import GUARDED, findings
+from tests.unit.jobs.crontab.crontab_tree import scan
 
 CRONIE_1_7 = replace(CRONIE, has_strict_fields=True)
 CRONIE_1_8 = replace(CRONIE_1_7, rejects_reversed_ranges=True)

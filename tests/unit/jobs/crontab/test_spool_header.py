@@ -13,7 +13,7 @@ from leader.jobs.crontab.spool_header import strip_spool_header
 from leader.model.schedule import UTC
 from tests.support.doctor import check_file
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_scanner import HOST, SPOOL, scan
+from tests.unit.jobs.crontab.crontab_tree import HOST, SPOOL, scan
 
 CRONTAB = f"{SPOOL}/root"
 HEADER = "# DO NOT EDIT\n# (installed)\n# (version)\n"

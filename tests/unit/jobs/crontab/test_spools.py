@@ -12,8 +12,8 @@ from leader.jobs.crontab.ownership import CRON_SPOOLS
 from leader.model.schedule import UTC
 from tests.support.doctor import check_file
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_installed_cron import DEBIAN_BINARY, install
-from tests.unit.jobs.crontab.test_scanner import HOST, scan
+from tests.unit.jobs.crontab.cron_files import DEBIAN_BINARY, install
+from tests.unit.jobs.crontab.crontab_tree import HOST, scan
 
 DEBIAN_SPOOL, RED_HAT_SPOOL, SUSE_SPOOL, ALPINE_SPOOL = CRON_SPOOLS
 BUSYBOX_BINARY = {"bin/busybox": f"BusyBox v1.36\0crond\0{RED_HAT_SPOOL}\0{DEBIAN_SPOOL}\0"}

@@ -33,7 +33,7 @@ from leader.model.node_cron import MissingCommand
 from leader.model.schedule import UTC
 from tests.e2e.shells import SCRIPT
 from tests.support.inventories import CrontabTree
-from tests.unit.jobs.crontab.test_scanner import HOST, JOBS, SPOOL
+from tests.unit.jobs.crontab.crontab_tree import HOST, JOBS, SPOOL
 
 STRANGER, ROOT = UserCredentials(54_321, (54_321,)), UserCredentials()
 FILES = ("env/bin/leader", "env/bin/leader-python", "env/bin/python")

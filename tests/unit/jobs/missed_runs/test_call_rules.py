@@ -24,7 +24,7 @@ from leader.model.runs import RunRecord, RunState
 from leader.model.schedule import TimeZone
 from leader.problems.problem_rules import find_problems
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
-from tests.unit.alerts.test_engine import NIGHT, SYNC, sent
+from tests.unit.alerts.cluster_steps import NIGHT, SYNC, sent
 from tests.unit.jobs.missed_runs.states import DUE_MS, MOVED, OTHER, PAY, at, node
 
 EMPTY, NOW_MS = JobHistory(("pay", "default")), START_MS + HOUR_MS

@@ -21,15 +21,9 @@ from leader.model.job_history import JobHistoryEntry
 from leader.model.run_details import RunDetails
 from tests.support.run_log import FakePubSubServer, log_nodes
 from tests.support.schemas import check
+from tests.unit.jobs.run_log.timeouts import long_timeouts  # noqa: F401 - a fixture
 
 KEY = OutputKey("pay:default", "run1")
-
-
-@pytest.fixture(autouse=True)
-def long_timeouts(monkeypatch):
-    """Keep a stall of the machine from failing a request."""
-    monkeypatch.setattr(peers, "REPLY_TIMEOUT_S", 60)
-    monkeypatch.setattr(database, "TIMEOUT_S", 60)
 
 
 def request(**fields) -> OutputRequest:
