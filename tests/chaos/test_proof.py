@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from tests.chaos.history import CHANGED, History
+from tests.chaos.history_examples import fault_interval, valid_history, with_later_run, yes
 from tests.chaos.proof import changes_of_leader, coverage_gaps
-from tests.chaos.test_checker import fault_interval, valid_history, with_later_run, yes
 
 
 def complete_history() -> History:

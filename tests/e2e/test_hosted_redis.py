@@ -8,17 +8,11 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.e2e.test_setup import (
-    ADDRESS,
-    CONFIG_FILE,
-    assert_refused,
-    nodes,  # noqa: F401 - a fixture
-    pytestmark,  # noqa: F401 - the same requirements
-    start_server,
-)
+from tests.e2e.setup_machines import ADDRESS, CONFIG_FILE, assert_refused, needs_setup_machines, start_server
 from tests.support.node import PROJECT
 from tests.support.polling import until
 
+pytestmark = [needs_setup_machines, pytest.mark.timeout(240)]
 URL = f"redis://{ADDRESS}:6379"
 SERVER = "redis-server --protected-mode no --save '' --dir /run"
 PROXY = f"PYTHONPATH={PROJECT} {sys.executable} -m tests.support.hosted_redis {ADDRESS} 6379 6380"

@@ -5,7 +5,6 @@ import re
 import pytest
 
 from tests.e2e.terminal import on_terminal
-from tests.e2e.test_job_displays import node  # noqa: F401 - a fixture
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.agents import Node
 from tests.support.example_jobs import install_crontab
@@ -24,7 +23,7 @@ UNPRIVILEGED = "setpriv", "--bounding-set=-all", "--inh-caps=-all", "--"
 """File modes bind this process like any user's, but it can still read a Python in root's home directory."""
 
 
-def secrets_on_screen(node: Node, prefix: tuple[str, ...], *arguments: str) -> set[str]:  # noqa: F811
+def secrets_on_screen(node: Node, prefix: tuple[str, ...], *arguments: str) -> set[str]:
     """Run a command on a wide terminal, and return the crontab's arguments that it shows."""
     environment = node.base_environment() | node.environment | {"TERM": "xterm", "LC_ALL": "C.UTF-8"}
     with on_terminal([*prefix, *node.command(*arguments)], environment, (200, 50)) as terminal:
@@ -36,7 +35,7 @@ def secrets_on_screen(node: Node, prefix: tuple[str, ...], *arguments: str) -> s
     return set(re.findall(r"hunter\d", terminal.output))
 
 
-def test_screens_show_commands_only_to_a_user_who_can_read_the_crontab(node: Node) -> None:  # noqa: F811
+def test_screens_show_commands_only_to_a_user_who_can_read_the_crontab(node: Node) -> None:
     """Even for that user, a summary leaves out the command of a job with a chosen name."""
     install_crontab(node, LINES)
     (node.directory / "cron/etc/cron.d/jobs").chmod(0)

@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.mixed_cluster import MixedCluster, hand_over, output_of
 from tests.e2e.released import Release, shared_release
-from tests.e2e.test_released_alerts import MixedCluster
-from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
 from tests.support import processes
 from tests.support.agents import Node, ProcessResult

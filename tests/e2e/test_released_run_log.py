@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.e2e.mixed_cluster import hand_over, output_of
 from tests.e2e.released import Release, shared_release
-from tests.e2e.test_released_records import hand_over, output_of
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.logged_jobs import finish_job, guarded_job

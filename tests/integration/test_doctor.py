@@ -1,6 +1,5 @@
 """`leader doctor` finds faults of real servers and agents, and its remedies work."""
 
-import json
 import os
 from dataclasses import replace
 from pathlib import Path
@@ -14,7 +13,8 @@ from leader.election.wire import registration_digest
 from leader.membership.entry import NodeRegistryEntry, encode
 from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.e2e.terminal import on_terminal
-from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
+from tests.integration.doctor_runs import Findings, run_doctor
+from tests.support.agents import CLUSTER, Cluster, Settings, quorum_of, short_directory
 from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.redis_servers import RedisServers
@@ -24,23 +24,6 @@ NOBODY = 65_534
 pytestmark = pytest.mark.xdist_group("doctor")
 BROKEN = 78
 LEASE = "3s"
-HOST_FINDINGS = ("host-", "configuration-note", "instance-slow", "agent-frozen")
-"""Prefixes of findings that a busy or unusual test machine can cause in any test."""
-
-Findings = dict[str, list[dict[str, str]]]
-
-
-def run_doctor(node: Node, *options: str) -> Findings:
-    """Run the doctor on this node, and return its findings by code, without those about the host."""
-    asked = node.run("doctor", "--json", "--config", str(node.config), *options)
-    assert asked.stderr == ""
-    found: Findings = {}
-    for finding in json.loads(asked.output)["findings"]:
-        # These clusters have no alert command, and often no spare.
-        is_off_by_choice = (finding["code"], finding["severity"]) == ("safeguard-off", "info")
-        if not (finding["code"].startswith(HOST_FINDINGS) or is_off_by_choice):
-            found.setdefault(finding["code"], []).append(finding)
-    return found
 
 
 def test_doctor_shows_progress_on_a_terminal() -> None:

@@ -1,22 +1,19 @@
 """With the configuration in `examples/`, HAProxy routes traffic to the leader."""
 
-import signal
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-import psutil
 import pytest
 
 from leader.base.clock import now_ns
+from tests.integration.haproxy import balancer, replaced
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.polling import NS_PER_S, always, until
 from tests.support.ports import fetch, free_port, serving
-from tests.support.processes import running
 from tests.support.redis_servers import RedisServers
 from tests.support.slow_reload import SLOW_RELOAD_S, stalled_reload
 
@@ -46,32 +43,6 @@ def service(name: str) -> Iterator[int]:
 
     with serving(ThreadingHTTPServer(("127.0.0.1", 0), Answer)) as port:
         yield port
-
-
-@contextmanager
-def balancer(file: Path, text: str) -> Iterator[Callable[[], None]]:
-    """Run HAProxy with this configuration. Yield a function that reloads it, as `systemctl reload` does."""
-    file.write_text(text)
-    with running(["haproxy", "-q", "-W", "-db", "-f", str(file)]) as master:
-
-        def reload() -> None:
-            workers = set(psutil.Process(master.pid).children())
-            master.send_signal(signal.SIGUSR2)
-            until(lambda: set(psutil.Process(master.pid).children()) - workers, "a new worker has started")
-
-        try:
-            yield reload
-        finally:
-            master.terminate()  # it ends its workers
-            master.wait(WAIT_TIMEOUT_S)
-
-
-def replaced(text: str, *pairs: tuple[str, str]) -> str:
-    """Apply these replacements, each of which must match."""
-    for old, new in pairs:
-        assert old in text, old
-        text = text.replace(old, new)
-    return text
 
 
 def backend_name(port: int) -> str:

@@ -8,8 +8,8 @@ from leader.election.rules.calls import ObserveLease
 from leader.jobs.catch_up.data_epochs import read_data_epoch
 from leader.redis_client.problems import RedisRefusalError, RedisRequestError
 from tests.integration.instances_on_servers import TIMEOUT_NS, admin, lease_client, servers
-from tests.integration.test_instances_jobs import ask, claim
-from tests.integration.test_quorum_command import assert_refused, run
+from tests.integration.job_requests import ask, claim
+from tests.integration.quorum_commands import assert_refused, run
 from tests.integration.tls_servers import tls_server
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.certificates import Authority

@@ -7,8 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.integration.long_leases import unstarted_cluster
-from tests.integration.test_route_permissions import GUEST, JOB_USER, post
-from tests.integration.test_socket_rights import READS, run_as_nobody
+from tests.integration.other_users import GUEST, JOB_USER, READS, post, run_as_nobody
 from tests.support.agents import Node
 from tests.support.gated_jobs import stored_records
 from tests.support.inventories import CrontabTree, inventory_of

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.cli.main import main
-from tests.integration.test_secrets import ROUTES, body
+from tests.integration.api_responses import ROUTES, body
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.polling import until
 

@@ -15,9 +15,10 @@ from leader.jobs.claims.redis_calls import call_jobs
 from leader.jobs.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.model.runs import RunRecord, RunState
 from leader.redis_client.fanout import request_all
+from tests.integration.quorum_commands import assert_refused, run
 from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.fake_ssh import connect_by_fake_ssh
-from tests.support.node import CLUSTER, Node, ProcessResult, Settings
+from tests.support.node import CLUSTER, Settings
 from tests.support.polling import until
 from tests.support.ports import free_port
 from tests.support.redis_servers import RedisServers
@@ -43,20 +44,6 @@ def cluster(servers: RedisServers) -> Iterator[Cluster]:
     with short_directory() as directory, Cluster(directory, Settings(servers.urls[:3]), "ab") as cluster:
         cluster.settle()
         yield cluster
-
-
-def run(node: Node, *arguments: str) -> ProcessResult:
-    """Run a command with the node's configuration file."""
-    return node.run(*arguments, "--config", str(node.config), within_s=120)
-
-
-def assert_refused(node: Node, message: str, *arguments: str) -> None:
-    """Check that `leader quorum` fails with one sentence and leaves the file alone."""
-    before = node.config.read_text()
-    result = run(node, "quorum", *arguments)
-    assert (result.code > 0, result.stderr.count("\n")) == (True, 1), result
-    assert message in result.stderr
-    assert node.config.read_text() == before
 
 
 def test_another_database_of_a_listed_server_is_refused(cluster: Cluster, servers: RedisServers) -> None:

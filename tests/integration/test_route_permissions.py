@@ -1,9 +1,6 @@
 """Every POST route of a real agent, for each kind of local user."""
 
-import grp
-import json
 import re
-import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -11,6 +8,7 @@ import pytest
 from leader.jobs.history.routes import ACTIONS, ALL_JOBS_ACTIONS
 from leader.model.gap import LINE_NONCE_PREFIX
 from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
+from tests.integration.other_users import API_GROUP, GUEST, JOB_USER, OPERATOR, post
 from tests.support.agents import PROJECT, Cluster, Node
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import run_job, status_of
@@ -18,9 +16,6 @@ from tests.support.polling import until
 
 pytestmark = [pytest.mark.needs("root", "curl"), pytest.mark.xdist_group("route-permissions")]
 
-GUEST, JOB_USER, OPERATOR = 54_321, 65_534, 54_322
-"""User IDs. The second is nobody, and the third gets the API group."""
-API_GROUP = grp.getgrgid(1)
 PERMISSIONS = f'[api]\ngroup = "{API_GROUP.gr_name}"\n[jobs]\nkeep_output = true\nusers = ["nobody"]'
 JOB_ROUTES = {
     f"/v1/jobs/report/{name}"
@@ -45,22 +40,6 @@ def post_routes() -> set[str]:
         for name in ALL_JOBS_ACTIONS
     }
     return {path + action for path in paths for action in (ACTIONS if path.endswith("/") else [""])}
-
-
-def post(node: Node, uid: int, path: str, body: object = None) -> tuple[int, str]:
-    """Send a request as this user, and return the status and the rest of the response."""
-    command = [
-        "curl",
-        "-si",
-        "--unix-socket",
-        str(node.socket),
-        "-d",
-        json.dumps(body or {}),
-        f"http://a{path}",
-    ]
-    groups = [API_GROUP.gr_gid] if uid == OPERATOR else []
-    response = subprocess.check_output(command, user=uid, group=uid, extra_groups=groups, text=True)
-    return int(response.split()[1]), response
 
 
 def open_directories(cluster: Cluster) -> None:

@@ -20,15 +20,14 @@ import pytest
 import redis
 
 from leader.agent.subscription import subscribe_to_cluster
-from leader.base.clock import now_ns
 from leader.cli.main import main
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.problems import RedisRefusalError
+from tests.integration.api_responses import ROUTES, body
 from tests.integration.instances_on_servers import lease_client
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.polling import NS_PER_S, until
+from tests.support.polling import until
 from tests.support.redis_servers import RedisServers
-from tests.support.unix import UnixConnection
 
 WORD = "kanarienvogel"
 IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL = (f"{WORD}/@:{number}#%" for number in range(4))
@@ -50,17 +49,6 @@ COMMANDS_DURING_OUTAGE = (
     *("history --json", "jobs --json", "health", "--help", "agent --help"),
 )
 COMMANDS_WITH_INVALID_CONFIG = ("config check", "config show", "quorum", "doctor --json", "agent")
-ROUTES = (
-    "/metrics",
-    "/v1/status",
-    "/v1/history",
-    "/v1/jobs",
-    "/v1/elections/default",
-    "/readyz",
-    "/health",
-    "/leader",
-    "/",
-)
 
 
 def require_password(quorum: RedisServers, index: int) -> None:
@@ -205,14 +193,6 @@ def collect_output(
         seen["leader is-leader -v"] = repr(node.run("is-leader", "-v"))
         said |= {f"{node}: {where} {len(commands)}": text for where, text in seen.items()}
     return said
-
-
-def body(node: Node, route: str) -> str:
-    """Return the API's response as text."""
-    connection = UnixConnection(str(node.socket), now_ns() + 10 * NS_PER_S)
-    with contextlib.closing(connection):
-        connection.request("GET", route)
-        return connection.getresponse().read().decode()
 
 
 def processes(agent: int) -> dict[str, str]:

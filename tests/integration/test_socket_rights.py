@@ -11,26 +11,15 @@ import pytest
 
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.integration.long_leases import long_lease_cluster
+from tests.integration.other_users import run_as_nobody
 from tests.support.agents import Node, ProcessResult, Settings
 from tests.support.polling import until
 from tests.support.ports import fetch, free_port
-from tests.support.processes import run
 
 pytestmark = [pytest.mark.needs("root", "setpriv"), pytest.mark.xdist_group("socket-rights")]
 
-NOBODY = 65_534
 GROUP = grp.getgrgid(1)
 """The agent's API group: one that exists on every system and has no other members."""
-
-READS = "-all,+dac_read_search"
-"""Lets another user run root's Python. It grants no socket access, which needs write permission."""
-
-
-def run_as_nobody(node: Node, *words: str, groups: str = "") -> ProcessResult:
-    """Run a command as the user nobody, with only these supplementary groups."""
-    who = [f"--reuid={NOBODY}", f"--regid={NOBODY}", f"--groups={groups}" if groups else "--clear-groups"]
-    setpriv = ["setpriv", *who, f"--inh-caps={READS}", f"--ambient-caps={READS}"]
-    return run([*setpriv, *node.command(*words)], node.base_environment())
 
 
 @pytest.fixture(scope="module")

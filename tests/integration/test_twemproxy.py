@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_doctor import run_doctor
+from tests.integration.doctor_runs import run_doctor
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.ports import free_port

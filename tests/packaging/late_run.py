@@ -1,13 +1,19 @@
 """A missed run and its late start, on a machine with real cron and three servers."""
 
 import json
+import re
 import time
 
 from leader.base.clock import wall_ms
 from tests.packaging.installed import PORTS, lead
-from tests.packaging.machine import Machine
+from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
+AGENT_UNIT = f"""[Service]
+Environment=LD_PRELOAD={SHARED}/clock_shim.so CHAOS_CLOCK={SHARED}/clock
+"""
+FINGERPRINT = re.compile(r'"[0-9a-f]{16,}"')
+"""A line in the agent's records."""
 NOTICE_S = 90
 """The leader must have recorded the line a minute before it is due (rule R12). The rest is for its scan."""
 MAJORITY = " ".join(f"redis@{port}" for port in PORTS[1:])

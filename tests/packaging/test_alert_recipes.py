@@ -13,7 +13,7 @@ import pytest
 from leader.problems.kinds import ALERTED_KINDS, ProblemKind
 from tests.packaging.installed import lead
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.test_everyday_tasks import script_of
+from tests.packaging.manual_sections import script_of
 from tests.support.certificates import Authority
 from tests.support.examples import example
 from tests.support.polling import until

@@ -14,8 +14,8 @@ import pytest
 from tests.packaging.bare import PACKAGE, bare_machines, readme_script, token_of
 from tests.packaging.installed import FILE, PORTS, start_servers, term
 from tests.packaging.machine import SHARED, Machine, machine
+from tests.packaging.quick_start_steps import RUN_TIMEOUT_S, run_minutes, start_cron
 from tests.packaging.ssh_cluster import enable_ssh
-from tests.packaging.test_five_minutes import RUN_TIMEOUT_S, run_minutes, start_cron
 from tests.support.node import PROJECT, ProcessResult
 from tests.support.pages import blocks
 from tests.support.polling import until

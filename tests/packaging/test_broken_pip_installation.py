@@ -6,6 +6,7 @@ import pytest
 
 from leader import __version__
 from tests.examples.street import connected
+from tests.packaging.installation import wait_for_version
 from tests.packaging.installed import lead, start_servers, term, wait_until_leader
 from tests.packaging.machine import SHARED, machine
 from tests.packaging.source import (
@@ -17,7 +18,6 @@ from tests.packaging.source import (
     run_in_source,
     start_listed_servers,
 )
-from tests.packaging.test_pip import wait_for_version
 from tests.support.polling import always, until
 
 pytestmark = [

@@ -29,7 +29,7 @@ from leader.jobs.crontab.parser import CronHostEnvironment
 from leader.jobs.crontab.service import read_cron_service
 from leader.jobs.inventory.reload_tracker import CronProcess
 from leader.model.job_status import JobStatus
-from tests.integration.test_doctor_crontabs import VALID_LINE, crontabs
+from tests.integration.unusual_crontabs import VALID_LINE, crontabs
 from tests.packaging.machine import HOST_ROOT, SHARED, Machine, machine
 from tests.support.doctor import check_text
 from tests.support.polling import until

@@ -2,7 +2,6 @@
 
 import json
 import re
-import shlex
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -12,15 +11,15 @@ import pytest
 
 from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, PACKAGE, readme_script
-from tests.packaging.debian import debian_machines
+from tests.packaging.cluster_setup import leader_of
+from tests.packaging.debian import INSTALL_TIMEOUT_S, api_document, debian_machines
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.test_five_minutes import (
+from tests.packaging.quick_start_steps import (
     RUN_TIMEOUT_S,
     assert_test_alert_arrives,
     assert_top_shows_the_report,
     pasted,
 )
-from tests.packaging.test_setup import leader_of
 from tests.support.polling import until
 from tests.support.quick_start import (
     GUARD_WITH_ONCE,
@@ -40,20 +39,10 @@ pytestmark = [
 MINUTE_MS = 60_000
 POLL_S = 0.5
 """Each poll starts processes on up to three machines."""
-INSTALL_TIMEOUT_S = 200
 
 DOTTED_CRONTAB = "/etc/cron.d/dotted.name"
 """cronie loads a file with a dot in its name, and Debian's cron ignores it."""
 DOTTED_JOB = "* * * * * root leader once dotted -- touch /var/tmp/dotted\n"
-
-API_REQUEST = """
-import http.client, socket, sys
-connection = http.client.HTTPConnection("localhost")
-connection.sock = socket.socket(socket.AF_UNIX)
-connection.sock.connect("/run/leader/leader.sock")
-connection.request("GET", sys.argv[1])
-print(connection.getresponse().read().decode())
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,11 +232,6 @@ def package_of_service(node: Machine, unit: str) -> str:
     target = node.do(f"readlink /proc/{node.shown(unit, 'MainPID')}/exe")
     executable = target[target.rindex("/usr/") :]
     return node.do(f"dpkg-query --search {executable}").partition(":")[0]
-
-
-def api_document(node: Machine, path: str) -> dict[str, Any]:
-    """Return a JSON document from the agent's socket."""
-    return dict(json.loads(node.do(f"/usr/lib/leader/bin/python -c {shlex.quote(API_REQUEST)} {path}")))
 
 
 def inventory_of(node: Machine) -> dict[str, Any] | None:

@@ -10,7 +10,8 @@ import pytest
 from tests.packaging.bare import readme_script
 from tests.packaging.installed import lead, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.test_five_minutes import RECEIVER
+from tests.packaging.manual_sections import script_of
+from tests.packaging.quick_start_steps import RECEIVER
 from tests.support.pages import GUIDE, REFERENCE, blocks
 from tests.support.polling import until
 from tests.support.quick_start import EXAMPLE_SERVER, LOCAL_SERVER
@@ -28,12 +29,6 @@ GUARD, RARELY = "SHELL=/usr/bin/leader-once\n", "0 0 29 2 *"
 def _leader(node: Machine) -> None:
     node.do("systemctl start cron")
     lead(node, "[jobs]\nkeep_output = true\nlog_output = true\n")
-
-
-def script_of(section: str) -> str:
-    """Return the commands of a section."""
-    (block,) = blocks("sh", section)
-    return readme_script(block)
 
 
 def write_program(node: Machine, name: str, commands: str) -> None:

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from tests.packaging.bare import bare_machines
+from tests.packaging.cluster_setup import leader_of, set_up
+from tests.packaging.job_states import run_states
 from tests.packaging.machine import SHARED
-from tests.packaging.test_job_controls import run_states
-from tests.packaging.test_setup import leader_of, set_up
 from tests.support.polling import always, until
 
 pytestmark = [

@@ -6,13 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.job_control import fetch_job_status
 from leader.base.clock import wall_ms
-from leader.model.job_status import JobStatus
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
+from tests.packaging.job_states import job_status, run_states
 from tests.packaging.late_run import NOTICE_S
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.ssh_cluster import client_of
 from tests.support.pages import GUIDE, blocks_of
 from tests.support.polling import always, until
 
@@ -94,16 +92,6 @@ def start_leader_cron(machines: Sequence[Machine]) -> None:
     for replica in replicas:
         replica.write("/etc/systemd/system/replica.service", REPLICA_UNIT)
         replica.do("systemctl enable --now replica")
-
-
-def job_status(machine: Machine, job: str) -> JobStatus:
-    """Return a job's status as the machine's agent knows it."""
-    return fetch_job_status(client_of(machine), job).jobs[0]
-
-
-def run_states(machine: Machine, job: str) -> list[str]:
-    """Return the states of a job's runs, newest first."""
-    return [run.state for run in job_status(machine, job).runs]
 
 
 def event_rows(*machines: Machine) -> list[list[str]]:

@@ -10,10 +10,10 @@ from leader.api.job_control import fetch_job_status
 from tests.e2e.released import PREVIOUS_VERSION
 from tests.e2e.terminal import INTERRUPT, Terminal, on_terminal
 from tests.packaging.bare import ADDRESSES
+from tests.packaging.installation import install, wait_for_leader
 from tests.packaging.machine import Machine
 from tests.packaging.released import released_package
 from tests.packaging.ssh_cluster import client_of, leader_and_follower, type_on
-from tests.packaging.test_lifecycle import install, wait_for_leader
 from tests.support.pages import blocks
 from tests.support.polling import until
 

@@ -17,9 +17,9 @@ import pytest
 from leader.base.clock import wall_ms
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.packaging.bare import ADDRESSES, PACKAGE
-from tests.packaging.debian import debian_machines
+from tests.packaging.debian import INSTALL_TIMEOUT_S, api_document, debian_machines
+from tests.packaging.late_run import AGENT_UNIT, FINGERPRINT
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.test_debian13 import INSTALL_TIMEOUT_S, api_document
 from tests.support.polling import until
 
 pytestmark = [
@@ -80,11 +80,6 @@ ExecStart=/usr/sbin/crond -f
 Environment=DATABASE_URL=production
 UMask=0027
 """
-AGENT_UNIT = f"""[Service]
-Environment=LD_PRELOAD={SHARED}/clock_shim.so CHAOS_CLOCK={SHARED}/clock
-"""
-FINGERPRINT = re.compile(r'"[0-9a-f]{16,}"')
-"""A line in the agent's records."""
 RUN_VARIABLES = re.compile(r"\$LEADER_(TICK|RUN|CATCH_UP).*")
 """The variables that describe one run, or enable the late one."""
 

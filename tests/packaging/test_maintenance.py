@@ -10,6 +10,7 @@ import pytest
 
 from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, join, token_of
+from tests.packaging.leadership import POLL_S, TIMEOUT_S, make_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machines, type_on
 from tests.support.pages import blocks
@@ -21,7 +22,6 @@ pytestmark = [
     pytest.mark.needs("cron", "ssh", "sshd", "sudo"),
     pytest.mark.timeout(1200),
 ]
-TIMEOUT_S, POLL_S = 300, 1
 MESSAGES = "/var/lib/leader/messages"
 SPARE_SERVER = "1 to spare"
 NEW_ADDRESS = ADDRESSES[4]
@@ -51,18 +51,6 @@ def wait_for_spare_server(node: Machine) -> None:
         TIMEOUT_S,
         poll_s=POLL_S,
     )
-
-
-def make_leader(nodes: Sequence[Machine], wanted: Machine) -> None:
-    """Hand the leadership to the machine that the procedure concerns."""
-    name = wanted.do("hostname")
-
-    def has_moved() -> bool:
-        for node in nodes:
-            node.run(f"leader is-leader && leader step-down --to {name}", within_s=TIMEOUT_S)
-        return wanted.succeeds("leader is-leader")
-
-    until(has_moved, f"{name} leads", TIMEOUT_S, poll_s=POLL_S)
 
 
 def assert_cluster(nodes: Sequence[Machine], names: set[str], addresses: set[str]) -> None:

@@ -5,16 +5,16 @@ import re
 import pytest
 
 from tests.packaging.bare import ADDRESSES, bare_machines, readme_script
+from tests.packaging.cluster_setup import leader_of
+from tests.packaging.leadership import make_leader
 from tests.packaging.machine import SHARED
-from tests.packaging.test_five_minutes import (
+from tests.packaging.quick_start_steps import (
     RUN_TIMEOUT_S,
     pasted,
     restart_services,
     run_minutes,
     start_cron,
 )
-from tests.packaging.test_maintenance import make_leader
-from tests.packaging.test_setup import leader_of
 from tests.support.certificates import Authority
 from tests.support.pages import blocks
 from tests.support.polling import until

@@ -12,6 +12,7 @@ from leader import __version__
 from tests.e2e.installed import run
 from tests.e2e.released import PREVIOUS_VERSION, extract_release
 from tests.packaging.built import download_locked_wheels
+from tests.packaging.installation import wait_for_version
 from tests.packaging.installed import INSTALLER, lead, start_servers, term, wait_until_leader
 from tests.packaging.late_run import assert_missed_run_starts_late
 from tests.packaging.machine import SHARED, Machine, machine
@@ -71,12 +72,6 @@ def assert_all_units_work(node: Machine) -> None:
     wait_until_leader(node)
     until(lambda: node.shown("leader-held@default", "ActiveState") == "active", "the bound unit starts")
     until(lambda: "private" in node.run("leader jobs").output, "the crontab is scanned", 90, poll_s=1)
-
-
-def wait_for_version(node: Machine, version: str) -> None:
-    """Wait until the agent runs this version, and leads."""
-    until(lambda: f'"version": "{version}' in node.run("leader status --json").output, f"{version} runs")
-    wait_until_leader(node)
 
 
 def start_slow_scan(node: Machine) -> None:

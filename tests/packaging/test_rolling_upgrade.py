@@ -11,9 +11,9 @@ from tests.e2e.released import PREVIOUS_VERSION
 from tests.packaging.bare import ADDRESSES, bare_machines, join, readme_script, token_of
 from tests.packaging.installed import FILE, term
 from tests.packaging.machine import SHARED, Machine
+from tests.packaging.quick_start_steps import start_cron, wait_until_healthy
 from tests.packaging.released import released_package
 from tests.packaging.ssh_cluster import minutely_job
-from tests.packaging.test_five_minutes import start_cron, wait_until_healthy
 from tests.support.polling import until
 from tests.support.quick_start import INSTALL_PACKAGE
 

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.clocks import WallClock, compiled_shim
-from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
+from tests.packaging.bare import ADDRESSES, bare_machines, join, token_of
+from tests.packaging.cluster_setup import INSTALL, leader_of, set_up
 from tests.packaging.installed import COMPILE_TIMEOUT_S
 from tests.packaging.machine import SHARED, Machine
 from tests.support.pages import blocks
@@ -19,7 +20,6 @@ pytestmark = [
     pytest.mark.timeout(300),
 ]
 on_a_pair = pytest.mark.xdist_group("packages-pair")
-INSTALL = f"apt-get install -q -y {SHARED}/{PACKAGE}"
 FILES = ("password", "server.pem", "leader.toml")
 STEPS = (*(f"[ -e /etc/leader/{file} ]" for file in FILES), "systemctl --quiet is-active leader-redis")
 KILL_AFTER_STEP = """
@@ -29,22 +29,6 @@ kill -KILL $!
 wait $! || true
 """
 TWO_YEARS_S = 2 * 365 * 24 * 3600
-
-
-def leader_of(nodes: list[Machine]) -> Machine | None:
-    """Return the leading node, if any."""
-    return next((node for node in nodes if node.succeeds("leader is-leader")), None)
-
-
-def set_up(nodes: list[Machine], servers: int) -> str:
-    """Install on all nodes, create the cluster on the first, join the others, and return the token."""
-    for node in nodes:
-        node.do(INSTALL)
-    nodes[0].do(f"leader setup {' '.join(ADDRESSES[:servers])}")
-    token = token_of(nodes[0])
-    for node in nodes[1:]:
-        join(node, token)
-    return token
 
 
 def reinstall(node: Machine) -> None:

@@ -14,7 +14,7 @@ import pytest
 from tests.packaging.bare import ADDRESSES, readme_script
 from tests.packaging.debian import debian_machines, debian_root
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.test_five_minutes import assert_is_leader_job_runs_once_a_minute, pasted, start_cron
+from tests.packaging.quick_start_steps import assert_is_leader_job_runs_once_a_minute, pasted, start_cron
 from tests.support.certificates import Authority
 from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.quick_start import GUARD_WITH_IS_LEADER, INSTALL_PACKAGE, JOIN, PRINT_TOKEN, SET_UP, TOP

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation import deploy_loaded_scenarios, deploy_reload_scenarios, deploy_scenarios
+from tests.simulation.deploy_mutants import MUTANTS, TRUSTS_THE_SCAN
 from tests.simulation.deploy_seeds import MUST_HAPPEN, run_seed
 from tests.simulation.loader import ROOT, load
 from tests.simulation.scenario_mutants import ScenarioMutant
@@ -11,11 +12,8 @@ SEEDS = range(60)
 MAX_SEEDS = 300
 """A test goes on beyond `SEEDS` until it has found a rare case."""
 SCENARIOS = deploy_scenarios.SCENARIOS | deploy_reload_scenarios.SCENARIOS | deploy_loaded_scenarios.SCENARIOS
-MUTANTS = deploy_scenarios.MUTANTS + deploy_reload_scenarios.MUTANTS + deploy_loaded_scenarios.MUTANTS
 (NO_PROOF,) = (mutant for mutant in MUTANTS if mutant.name == "every recorded miss is owed")
 """The rule of version 0.3."""
-(TRUSTS_THE_SCAN,) = (mutant for mutant in MUTANTS if mutant.name == "an unloaded line is owed")
-"""The rule of version 0.4."""
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

@@ -49,3 +49,14 @@ def metric(machine, name: str, /, **labels: str) -> float:
     """Return the value of the only sample with this name and these labels."""
     (value,) = metric_values(machine, name, **labels)
     return value
+
+
+def findings(machine):
+    """Return the doctor's findings by code, except those about the real machine that runs the test."""
+    document = json.loads(machine.run("leader doctor --json").output)
+    return {each["code"]: each for each in document["findings"] if not each["code"].startswith("host-")}
+
+
+def safeguard(machine, name):
+    """Return one safeguard as an agent reports it."""
+    return next(entry for entry in document(machine, "safeguards")["safeguards"] if entry["name"] == name)

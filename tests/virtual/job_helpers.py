@@ -1,6 +1,8 @@
 """What the stories about jobs ask of an agent, and two outages that they share."""
 
+from leader.cli import scan
 from tests.virtual.agent_views import document
+from tests.virtual.harness.process import sleep
 
 KEEP_OUTPUT = "keep_output = true"
 UNDECIDED = 75
@@ -65,3 +67,10 @@ def programs(cluster, **durations_s: float) -> list:
     for job, duration_s in zip(jobs, durations_s.values(), strict=True):
         job.duration_s = duration_s
     return jobs
+
+
+def reload_with_slow_scan(machine, monkeypatch, scan_s):
+    """Reload the agent, and return during its first scan."""
+    quick_scan = scan.scan
+    monkeypatch.setattr(scan, "scan", lambda *arguments: sleep(scan_s) or quick_scan(*arguments))
+    machine.reload_agent()

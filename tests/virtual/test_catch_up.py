@@ -1,59 +1,29 @@
 """A daily job starts late exactly once, whatever made it miss its run."""
 
 import asyncio
-import shutil
 from dataclasses import replace
 
 import pytest
 
-from leader.base.durations import MILLISECOND_NS
 from leader.display.local_time import with_local_times
 from leader.jobs.catch_up.service import CatchUpService
 from leader.jobs.claims.coordinator import JobCoordinator
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.catch_up_steps import (
+    LAUNCH,
+    assert_one_late_start,
+    call_late,
+    daily,
+    miss_runs,
+    remove_stamps,
+)
 from tests.virtual.job_helpers import (
     UNDECIDED,
     forecast,
     job_status,
-    recent,
     start_counts,
     stop_majority_until,
-    stop_services_until,
 )
-
-LAUNCH = "leader job catch-up"
-
-
-def daily(*jobs: str, at: str = "0 2", max_delay: str = "6h") -> str:
-    """Return a crontab that runs these jobs daily."""
-    lines = (f"{at} * * * root LEADER_JOB={job} {job}\n" for job in jobs)
-    return f'SHELL=/usr/bin/leader-once\nLEADER_CATCH_UP="{max_delay}"\n{"".join(lines)}'
-
-
-def miss_runs(cluster) -> None:
-    """Let the agents record their lines, stop them over 02:00, and wait until they have found the misses."""
-    cluster.wait_until("01:57")
-    stop_services_until(cluster, "02:10")
-    cluster.wait(minutes=1.5)
-
-
-def assert_one_late_start(cluster, by: str) -> None:
-    """Check that the backup has started once by this time, and that all nodes show it."""
-    cluster.wait_until(by)
-    assert [start.tick for start in cluster.job("backup").starts] == ["02:00"]
-    for machine in cluster.machines:
-        assert (recent(machine, "backup"), forecast(machine, "backup")) == (["done"], "")
-
-
-def remove_stamps(machine) -> None:
-    """Make the launcher forget what it has tried, so that only the agents prevent a second start."""
-    shutil.rmtree(machine.root / "var/lib/leader-catch-up", ignore_errors=True)
-
-
-def call_late(cluster, job: str) -> int:
-    """Make the call that a launcher would make for the run of 02:00, and return the exit code."""
-    tick_ms = cluster.wall_ns_at("02:00") // MILLISECOND_NS
-    return cluster.leader().run(f"leader once {job} --late={tick_ms} -- {job}").result
 
 
 def test_run_starts_late_after_the_majority_was_down(cluster):

@@ -4,9 +4,10 @@ from datetime import date
 
 import pytest
 
-from tests.simulation.test_deploys import TRUSTS_THE_SCAN
+from tests.simulation.deploy_mutants import TRUSTS_THE_SCAN
 from tests.support.node import CLUSTER
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.catch_up_steps import LAUNCH, call_late, daily, miss_runs, remove_stamps
 from tests.virtual.harness.mutants import mutated
 from tests.virtual.job_helpers import (
     UNDECIDED,
@@ -16,7 +17,6 @@ from tests.virtual.job_helpers import (
     stop_majority_until,
     stop_services_until,
 )
-from tests.virtual.test_catch_up import LAUNCH, call_late, daily, miss_runs, remove_stamps
 
 OLD_LINE, NEW_LINE = (daily("backup").replace("=backup", f"={name}") for name in ("old-name", "new-name"))
 

@@ -3,13 +3,7 @@
 import json
 from dataclasses import replace
 
-from tests.virtual.agent_views import TWO_NODES
-
-
-def findings(machine):
-    """Return the doctor's findings by code, except those about the real machine that runs the test."""
-    document = json.loads(machine.run("leader doctor --json").output)
-    return {each["code"]: each for each in document["findings"] if not each["code"].startswith("host-")}
+from tests.virtual.agent_views import TWO_NODES, findings
 
 
 def move_to_cluster_typo(machine):

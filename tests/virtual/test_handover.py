@@ -5,12 +5,22 @@ While a line that claims has no start, the wait lasts until second 45.
 
 import asyncio
 import signal
+from functools import partial
 
 import pytest
 
 from leader.api.client import Client
 from leader.cli.top import DashboardSocketClient
 from tests.virtual.failover import IS_LEADER_LINE, ONCE_LINE, leaders, missed_minutes, start_ranked, starts
+from tests.virtual.failover_mutants import (
+    BLACKOUTS,
+    DETECTOR,
+    LINE_CLAIMS,
+    Mutant,
+    assert_story_kills,
+    for_each_mutant,
+    stale_mutants,
+)
 
 CRONTAB = f"2 * * * * root leader is-leader && report\n{ONCE_LINE}"
 ASKING_CRONTAB = CRONTAB.replace("is-leader", "is-leader --timeout 1s")
@@ -265,3 +275,32 @@ def test_disabled_line_delays_a_handover_only_until_second_10(cluster):
     cluster.wait_until("02:02:02")
     a.output_of("leader step-down")
     assert WINDOW_END <= cluster.time <= "02:02:11"
+
+
+MUTANTS = {
+    partial(test_yes_without_a_claim_delays_the_handover_and_is_not_repeated, handover="step-down"): [
+        Mutant(BLACKOUTS, "unstarted and unstarted.contains(now_ms)")
+    ],
+    test_hung_cron_hands_over_at_second_45_and_costs_a_reported_run_if_something_asks: [
+        Mutant(DETECTOR, "any(line.is_claiming for line in lines)"),
+        Mutant(DETECTOR, "self.asked_at < _instant(minute_ms, now, wall_ms)", "True"),
+    ],
+    partial(
+        test_cron_fault_just_before_the_due_time_hands_over_in_time_for_the_run,
+        fault="missing crontab",
+    ): [Mutant(LINE_CLAIMS, "leader.has_lines(request.election) is False")],
+    test_stop_waits_for_the_due_line: [Mutant(BLACKOUTS, "is_taken or ", "")],
+    test_disabled_line_delays_a_handover_only_until_second_10: [Mutant(BLACKOUTS, "is_disabled or ", "")],
+}
+
+
+def test_every_mutant_still_matches_the_source():
+    """A stale mutant is noticed without the slow tests."""
+    assert stale_mutants(MUTANTS) == []
+
+
+@pytest.mark.slow
+@for_each_mutant(MUTANTS)
+def test_story_kills_its_mutant(cluster, story, mutant):
+    """The stories above would notice each of these bugs."""
+    assert_story_kills(cluster, story, mutant)

@@ -4,11 +4,9 @@ import json
 
 import pytest
 
-from leader.cli import scan
 from tests.support.schemas import check
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
-from tests.virtual.harness.process import sleep
-from tests.virtual.job_helpers import KEEP_OUTPUT, UNDECIDED, job_status, recent
+from tests.virtual.job_helpers import KEEP_OUTPUT, UNDECIDED, job_status, recent, reload_with_slow_scan
 
 MINUTELY = "* * * * * root leader once sync -- sync\n"
 
@@ -62,13 +60,6 @@ def test_disabled_job_is_skipped_until_it_is_enabled_or_its_time_is_over(cluster
     cluster.wait_until("02:00:30")
     assert cluster.job("sync").minutes == ["01:56", "01:57", "02:00"]
     cluster.alerts.expect()
-
-
-def reload_with_slow_scan(machine, monkeypatch, scan_s):
-    """Reload the agent, and return during its first scan."""
-    quick_scan = scan.scan
-    monkeypatch.setattr(scan, "scan", lambda *arguments: sleep(scan_s) or quick_scan(*arguments))
-    machine.reload_agent()
 
 
 @pytest.mark.parametrize(

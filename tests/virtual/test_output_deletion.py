@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.output_search import SECRET, files_with_secret, keys_with_secret
 from tests.support.schemas import check
-from tests.virtual.test_run_output import LOGGING, logs, run_job
+from tests.virtual.output_steps import LOGGING, logs, run_job
 
 
 def places_with_secret(cluster) -> set[str]:

@@ -4,8 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.virtual.agent_views import TWO_NODES
-from tests.virtual.test_doctor import findings
+from tests.virtual.agent_views import TWO_NODES, findings
 
 LINE = "0 2 * * * root leader is-leader && invoices\n"
 VACUUM = "* * * * * root leader is-leader db && vacuum\n"

@@ -3,7 +3,16 @@
 The owner is `nobody`, who is not in `jobs.users`. Node a leads first, and the stories begin at 02:01:30.
 """
 
+import pytest
+
 from tests.virtual.failover import ONCE_LINE, leaders, missed_minutes, start_ranked, starts
+from tests.virtual.failover_mutants import (
+    PERSONAL,
+    Mutant,
+    assert_story_kills,
+    for_each_mutant,
+    stale_mutants,
+)
 
 LINE = "* * * * * leader is-leader && report\n"
 
@@ -68,3 +77,25 @@ def test_personal_line_cannot_take_the_runs_of_another_job_by_its_name(cluster):
     start(cluster, ONCE_LINE, line=LINE.replace("leader", "LEADER_JOB=sync leader", 1))
     cluster.wait_until("02:02:30")
     assert starts(cluster, "sync") == starts(cluster, "report") == ["02:01 a", "02:02 a"]
+
+
+MUTANTS = {
+    test_dead_cron_hands_over_if_every_candidate_has_only_personal_lines: [
+        Mutant(PERSONAL, "CronReadiness.NO_DAEMON", "CronReadiness.UNKNOWN")
+    ],
+    test_dead_cron_causes_no_handover_if_a_candidate_has_no_personal_line: [
+        Mutant(PERSONAL, "not all(has_personal_line) or ", "")
+    ],
+}
+
+
+def test_every_mutant_still_matches_the_source():
+    """A stale mutant is noticed without the slow tests."""
+    assert stale_mutants(MUTANTS) == []
+
+
+@pytest.mark.slow
+@for_each_mutant(MUTANTS)
+def test_story_kills_its_mutant(cluster, story, mutant):
+    """The stories above would notice each of these bugs."""
+    assert_story_kills(cluster, story, mutant)

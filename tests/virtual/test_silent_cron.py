@@ -3,6 +3,13 @@
 import pytest
 
 from tests.virtual.agent_views import TWO_NODES
+from tests.virtual.failover_mutants import (
+    DETECTOR,
+    Mutant,
+    assert_story_kills,
+    for_each_mutant,
+    stale_mutants,
+)
 
 LINE = "57 1 * * * www-data leader is-leader && invoices\n"
 ASKING_LINE = "57 1 * * * root leader is-leader --timeout 1s && cleanup\n"
@@ -84,3 +91,23 @@ def test_cron_that_started_after_the_due_time_hands_over_although_something_asks
     leader.output_of("leader is-leader")
     cluster.wait_until("01:57:55")
     assert cluster.job("invoices").nodes == [follower.name]
+
+
+MUTANTS = {
+    test_slow_cron_keeps_the_run_of_a_line_that_only_asks: [Mutant(DETECTOR, "not line.claims_runs")],
+    test_cron_that_started_after_the_due_time_hands_over_although_something_asks: [
+        Mutant(DETECTOR, "minute_ms != self._cron_start_minute_ms", "True")
+    ],
+}
+
+
+def test_every_mutant_still_matches_the_source():
+    """A stale mutant is noticed without the slow tests."""
+    assert stale_mutants(MUTANTS) == []
+
+
+@pytest.mark.slow
+@for_each_mutant(MUTANTS)
+def test_story_kills_its_mutant(cluster, story, mutant):
+    """The stories above would notice each of these bugs."""
+    assert_story_kills(cluster, story, mutant)

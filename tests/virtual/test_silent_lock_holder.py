@@ -3,9 +3,9 @@
 import pytest
 
 from tests.virtual.agent_views import TWO_NODES
+from tests.virtual.backup_jobs import start_backup
 from tests.virtual.harness.replicas import begin_stop, start_replica
 from tests.virtual.job_helpers import forecast, guarded_crontab, job_status, programs, stop_causes
-from tests.virtual.test_stopped_agent import start_backup
 
 LOCK = "LEADER_LOCK=db"
 

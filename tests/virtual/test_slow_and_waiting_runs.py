@@ -1,8 +1,7 @@
 """What alerts, screens and the doctor say about slow, waiting, cancelled and repeated runs."""
 
-from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document, metric, metric_values
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document, findings, metric, metric_values
 from tests.virtual.job_helpers import guarded_crontab, programs, stop_causes
-from tests.virtual.test_doctor import findings
 
 
 def screens(machine, job: str) -> list[str]:

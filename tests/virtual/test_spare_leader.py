@@ -4,10 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.virtual.agent_views import TWO_NODES
+from tests.virtual.agent_views import TWO_NODES, safeguard
 from tests.virtual.alerting import expect_after, health, problem_kinds
 from tests.virtual.harness.replicas import begin_stop, start_replica
-from tests.virtual.test_safeguards import safeguard
 
 NO_SPARE = "no node can take over default from"
 OBSERVER = "leader config set node.observer true"

@@ -8,7 +8,7 @@ from leader.jobs.catch_up.start_reports import MAX_REPORT_CHARS, START_REPORT_SC
 from leader.records.model import SharedRecord
 from tests.support.agents import CLUSTER
 from tests.virtual.agent_views import ONE_NODE
-from tests.virtual.test_catch_up import assert_one_late_start, daily
+from tests.virtual.catch_up_steps import assert_one_late_start, daily
 
 RECORDS_KEY, STAMPS_KEY = f"leader:{CLUSTER}:records", f"leader:{CLUSTER}:record-stamps"
 

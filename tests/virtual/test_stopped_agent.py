@@ -4,16 +4,8 @@ import pytest
 
 from tests.virtual.accidents.calls import guards
 from tests.virtual.agent_views import TWO_NODES
-from tests.virtual.job_helpers import guarded_crontab, programs, recent
-
-
-def start_backup(cluster, settings="LEADER_LOCK=db LEADER_RERUN=30m", duration_s=3600):
-    """Wait until 01:57:55. The backup is running, and the vacuum is about to need its lock."""
-    backup, vacuum = programs(cluster, backup=duration_s, vacuum=1)
-    crontab = guarded_crontab(backup=(57, settings), vacuum=(58, "LEADER_LOCK=db"))
-    cluster.start(crontab, TWO_NODES, launcher=True)
-    cluster.wait_until("01:57:55")
-    return cluster.leader(), backup, vacuum
+from tests.virtual.backup_jobs import start_backup
+from tests.virtual.job_helpers import programs, recent
 
 
 @pytest.mark.parametrize("duration_s", [100, 450], ids=["ends meanwhile", "outlasts the stop"])

@@ -5,7 +5,7 @@ import pytest
 from leader.cli.job_list import NO_JOBS_MESSAGE, UNSCANNED_MESSAGE
 from leader.problems.verdict import UNCHECKED_RUNS_NOTE
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
-from tests.virtual.test_job_control import reload_with_slow_scan
+from tests.virtual.job_helpers import reload_with_slow_scan
 
 ONCE = "0 2 * * * root leader once invoices -- invoices\n"
 PLAIN = "0 2 * * * root leader is-leader && invoices\n"
