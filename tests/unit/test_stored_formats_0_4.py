@@ -78,7 +78,6 @@ def test_third_alert_table_keeps_its_keys_and_kinds(outage: str) -> None:
     assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
     problems = {alert.problem.kind: alert.problem for alert in alerts.values() if alert.resolution is None}
     assert problems.keys() == {"config-refused", "user-refused"}
-    assert {problem.properties.table for problem in problems.values()} == {"alerts-v3"}
     assert problems["config-refused"].node == "a"
     assert problems["user-refused"].location == "/etc/cron.d/newer:3"
     assert CONFIG_REFUSED in read_node_entry(outage, "a").features

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.alerts.records import CURRENT_ALERT_SCHEMA, V4_ALERT_SCHEMA
+from leader.alerts.records import DECLARED_ALERT_SCHEMA, V4_ALERT_SCHEMA
 from leader.alerts.tables import alert_key
 from leader.guards.service_lock import FLOCK_LAYOUT, ServiceLock
 from leader.jobs.inventory.cron_table_file import open_cron_table_file
@@ -156,13 +156,12 @@ def test_each_lock_of_a_released_service_blocks_a_second_copy(deploy: str, tmp_p
 
 def test_service_alerts_keep_their_table_keys_and_kinds(commit: str, outage: str, deploy: str) -> None:
     """A changed key would repeat the alert after an upgrade."""
-    schema = CURRENT_ALERT_SCHEMA if commit in RELEASES_WITH_RUN_LOG else V4_ALERT_SCHEMA
+    schema = DECLARED_ALERT_SCHEMA if commit in RELEASES_WITH_RUN_LOG else V4_ALERT_SCHEMA
     by_kind = {}
     for sample in (outage, deploy):
         alerts = read_table(sample, schema)
         assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
         by_kind |= {alert.problem.kind: alert for alert in alerts.values()}
-    assert {alert.problem.properties.table for alert in by_kind.values()} == {schema.name}
     down, moved = by_kind["service-down"], by_kind["service-moved"]
     assert (down.problem.subject, down.problem.node, down.resolution) == ("worker", "a", None)
     assert (moved.problem.subject, moved.problem.node, moved.is_closed) == ("worker", "b", True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.alerts.records import CURRENT_ALERT_SCHEMA
+from leader.alerts.records import DECLARED_ALERT_SCHEMA
 from leader.model.cron_readiness import CronReadiness
 from leader.problems.kinds import ProblemKind
 from tests.e2e.released import RELEASES_WITH_COMMAND_CHECK
@@ -22,6 +22,6 @@ def test_node_entry_reports_the_missing_command(sample):
 
 def test_alert_about_a_missing_command_keeps_its_kind_and_node(sample):
     """The node that has taken over declares that it knows this kind."""
-    (alert,) = read_table(sample, CURRENT_ALERT_SCHEMA).values()
+    (alert,) = read_table(sample, DECLARED_ALERT_SCHEMA).values()
     assert (alert.problem.kind, alert.problem.node) == (ProblemKind.COMMAND_MISSING, "a")
     assert ProblemKind.COMMAND_MISSING in read_node_entry(sample, "b").alert_kinds

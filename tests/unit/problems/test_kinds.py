@@ -1,28 +1,21 @@
 """The declarations of the kinds of problems."""
 
 import json
-from collections import Counter
 from dataclasses import replace
 
 import pytest
 
 from leader.alerts import engine
 from leader.alerts.notification_policy import Alert
-from leader.alerts.records import ALERT_SCHEMA, ALERT_SCHEMAS
-from leader.base.capacity import MAX_JOBS
-from leader.problems.kinds import ALERTED_KINDS, PROPERTIES, AlertTable, properties_of
+from leader.alerts.records import ALERT_SCHEMA
+from leader.base.capacity import MAX_JOBS, MAX_LINES
+from leader.problems.kinds import ALERTED_KINDS, PROPERTIES, properties_of
 from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
 from leader.problems.safeguards import SafeguardName
 from tests.unit.display.problem_faults import FAULTS, SYNC, Cluster
 
-RELEASED_TABLES = {
-    "alerts": "no-majority no-leader leader-not-ready server-down failed stopped interrupted missed stuck "
-    "cron-down crontab drift no-jobs storage job-limit",
-    "node-alerts": "barred quorum-change undelivered feature-down scan-incomplete late-start",
-    "alerts-v3": "config-refused user-refused",
-    "alerts-v4": "no-spare service-down service-moved",
-}
+JOB_KEYS = {"failed", "stuck", "slow", "late-start", "second-start"}
 WITH_ALL_FIELDS = Problem(
     "drift",
     "fault",
@@ -36,24 +29,18 @@ WITH_ALL_FIELDS = Problem(
 )
 
 
-@pytest.mark.parametrize("table", RELEASED_TABLES)
-def test_released_table_keeps_exactly_its_kinds(table):
-    """An older agent would resolve a new kind there, and would not find one that has moved."""
-    kinds = {kind for (kind, _), properties in PROPERTIES.items() if properties.table == table}
-    assert kinds == set(RELEASED_TABLES[table].split())
+def count_max_alerts(kinds, jobs):
+    """Return how many open alerts these kinds can have. An unlimited kind of no job counts as 80."""
+    by_key = {properties_of(kind).shares_alert_with or kind: properties_of(kind) for kind in kinds}
+    assert all(by_key[kind].max_alerts is None for kind in JOB_KEYS & by_key.keys())
+    return sum(jobs if kind in JOB_KEYS else each.max_alerts or 80 for kind, each in by_key.items())
 
 
-def test_open_alerts_of_all_kinds_fit_into_the_small_tables():
-    """An evicted alert would be sent again."""
-    limits = {
-        (properties.table, properties.shares_alert_with or kind): properties.max_alerts
-        for (kind, _), properties in PROPERTIES.items()
-        if kind in ALERTED_KINDS and properties.table not in (AlertTable.V1, AlertTable.V2)
-    }
-    room = Counter({schema.name: schema.max_records for schema in ALERT_SCHEMAS})
-    for (table, _), limit in limits.items():
-        room[table] -= limit or MAX_JOBS  # a kind without a limit has one alert per job
-    assert min(room.values()) >= 0
+def test_open_alerts_of_all_kinds_fit_into_their_table():
+    """An evicted alert would be sent again. With jobs that are in no crontab, only some kinds fit."""
+    kept = [kind for kind in ALERTED_KINDS if not properties_of(kind).is_evicted_first]
+    assert count_max_alerts(ALERTED_KINDS, MAX_LINES) <= ALERT_SCHEMA.max_records
+    assert count_max_alerts(kept, MAX_JOBS) <= ALERT_SCHEMA.max_records
 
 
 def test_declared_safeguards_exist():

@@ -10,7 +10,7 @@ from tests.support.sources import copy_source
 
 PROJECT = Path(__file__).parents[3]
 STORY = """
-from leader.alerts.records import CURRENT_ALERT_SCHEMA as schema
+from leader.alerts.records import ALERT_SCHEMA as schema
 from leader.base.snapshot import HostResourceUsage
 from tests.simulation.alert_cluster import AlertCluster
 from tests.unit.problems.safeguard_examples import with_node
@@ -21,7 +21,7 @@ cluster.run(7)
 cluster.overrides.clear()
 cluster.run(3)
 problem = schema.decode(schema.encode(*cluster.tables.alerts.values())).problem
-print(*cluster.summaries, problem.properties.table, problem.command, sep="\\n")
+print(*cluster.summaries, problem.command, sep="\\n")
 """
 
 
@@ -42,6 +42,5 @@ def test_declaration_and_rule_give_an_alert_and_a_recovery(tmp_path):
     assert subprocess.check_output([sys.executable, "-c", STORY], cwd=tmp_path, text=True).splitlines() == [
         "prod: jobs may be killed on a: its memory is low",
         "prod: resolved: a has enough memory again",
-        "declared-alerts",
         "free -h",
     ]
