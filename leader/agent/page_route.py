@@ -18,6 +18,7 @@ from leader.http_server.http import HttpRequest, HttpResponse, error_response, r
 from leader.http_server.router import FeatureRoutes
 from leader.jobs.run_log.service import RunLogService
 from leader.model.job_names import JobNames
+from leader.model.job_status import JobTrendReport
 
 HEADERS = (("Content-Security-Policy", POLICY), ("X-Content-Type-Options", "nosniff"))
 RUN_LOG_TIMEOUT_S = 2
@@ -39,9 +40,12 @@ def register_page_route(
             day = await run_log.call_async(lambda log: log.summarizer.get(RUN_LOG_TIMEOUT_S), None)
         elif is_valid_name(job):
             runs = await run_log.call_async(lambda log: log.list_for_page(job, RUN_LOG_TIMEOUT_S), None)
+        trends = JobTrendReport()
+        if runs is not None:  # a hanging disk is waited for only once
+            trends = await run_log.call_async(lambda log: log.trends(job), trends)
 
         def render() -> Steps[HttpResponse]:
-            data = replace((yield from read_data(job)), day=day, runs=runs)
+            data = replace((yield from read_data(job)), day=day, runs=runs, trends=trends.trends)
             body = write_page(data, query).encode()
             status = 404 if query.job and not data.jobs.jobs else 200
             return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")

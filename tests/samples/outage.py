@@ -174,16 +174,16 @@ def cause_node_faults(a: CronNode, b: CronNode) -> None:
 
 
 def record_lost_majority(cluster: CronCluster) -> dict[str, str]:
-    """Return the files that a writes after a call without a majority, and when its agent stops."""
+    """Return the file that a writes after a call without a majority."""
     a = cluster.nodes["a"]
     for index in (1, 2):
         cluster.quorum.kill(index)
     until(a.denies_leadership, "a loses the lease")
     run(a, 75, "once", "report", "--wait", "1s", "--", "true")
-    names = "unconfirmed-misses.json", f"trends-{CLUSTER}.tsv"
-    until((a.state / names[0]).exists, "the miss is saved")
+    file = a.state / "unconfirmed-misses.json"
+    until(file.exists, "the miss is saved")
     assert a.stop() == 0
-    return {f"state/{name}": (a.state / name).read_text() for name in names}
+    return {f"state/{file.name}": file.read_text()}
 
 
 def read_stamps(node: CronNode) -> str:

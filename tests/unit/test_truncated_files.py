@@ -7,25 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from leader.jobs.history.daily_totals import JobDailyTotals
-from leader.jobs.history.trend_file import JobTrendFile, encode_totals
 from leader.node.history_file import LeadershipHistoryFile
 from leader.records.file import ReplicatedRecordDiskCopy
 from tests.support.polling import eventually
 from tests.unit.records.record_examples import as_lines, record
 
-TOTALS = encode_totals(JobDailyTotals())
 RECORDS = record("first"), record("second")
 
 
 def load_history(path: Path) -> int:
     """Return the number of intact entries."""
     return len(LeadershipHistoryFile(path.parent).read())
-
-
-def load_trends(path: Path) -> int:
-    """Return the number of jobs with intact totals."""
-    return list(JobTrendFile(path.parent, "prod").read().values()).count(TOTALS)
 
 
 def load_records(path: Path) -> int:
@@ -37,10 +29,9 @@ def load_records(path: Path) -> int:
     ("name", "content", "load"),
     [
         ("history.jsonl", '{"term":1}\n{"term":2}\n', load_history),
-        ("trends-prod.tsv", f"first:default\t{TOTALS}\nsecond:default\t{TOTALS}\n", load_trends),
         ("records-prod.log", as_lines(*RECORDS), load_records),
     ],
-    ids=["history", "trends", "records"],
+    ids=["history", "records"],
 )
 def test_truncated_file_gets_one_warning_and_keeps_its_complete_lines(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, name: str, content: str, load: Callable[[Path], int]

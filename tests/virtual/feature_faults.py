@@ -31,7 +31,6 @@ FAULTS = {
     "job_history.start": "leader.jobs.history.run_counter:RunOutcomeCounter.__init__",
     "job_history.callback": "leader.jobs.history.run_counter:RunOutcomeCounter.count",
     "job_history.route": "leader.jobs.history.recent_runs:RecentRunDisplay.views",
-    "job_trend.callback": "leader.jobs.history.trend_service:JobTrendService.on_history_change",
     "run_log.start": "leader.jobs.run_log.recorder:RunRecorder.__init__",
     "run_log.task": "leader.jobs.run_log.copier:RunLogCopier.run",
     "run_log.callback": "leader.jobs.run_log.recorder:RunRecorder.on_history_change",

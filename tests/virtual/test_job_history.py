@@ -175,6 +175,26 @@ def test_trend_counts_more_runs_than_the_history_holds_and_survives_a_restart(cl
         assert "15 runs, 1 failed, 0 missed" in text
 
 
+def listed_and_counted_runs(machine, job):
+    """Return how many runs of a job the node lists, and how many its trend counts."""
+    listed = json.loads(machine.output_of(f"leader job runs {job} --json --limit 0"))["runs"]
+    (trend,) = machine.get(f"/v1/job-trend/{job}")["trends"]
+    return len(listed), sum(day["done"] + day["failed"] + day["missed"] for day in trend["days"])
+
+
+def test_trend_of_a_new_machine_counts_the_runs_that_it_lists(cluster):
+    """The job's history has only the last ten of them."""
+    cluster.start(names=("web1", "web2"))
+    old = cluster.leader()
+    cluster.job("sync").duration_s = 0.1
+    for _ in range(40):
+        old.run("leader once sync --gap 0s -- sync")
+    cluster.wait(seconds=65)
+    new = cluster.add_machine("web3")
+    cluster.wait(minutes=1)
+    assert [listed_and_counted_runs(machine, "sync") for machine in (old, new)] == [(40, 40)] * 2
+
+
 def test_next_run_follows_the_leaders_schedule(cluster):
     """A follower's outdated line is due earlier, but starts nothing until that node leads."""
     cluster.start("0 9 * * * root leader once report -- report\n", TWO_NODES)

@@ -51,11 +51,14 @@ class FairShareTable:
             CREATE TRIGGER count_delete AFTER DELETE ON {self.name} BEGIN {subtract} END;
         """
 
-    def trim(self, db: Connection, max_size: int | None = None) -> None:
-        """Delete rows if the file is full, or if the sizes add up to more than `max_size`."""
+    def trim(self, db: Connection, max_size: int | None = None) -> bool:
+        """Delete rows if the file is full, or if the sizes add up to more than `max_size`.
+
+        Return whether that was the case.
+        """
         usage = max(_used_bytes(db) / _max_file_bytes(db), _total_size(db) / max_size if max_size else 0)
         if usage <= 1:
-            return
+            return False
         total = _total_size(db)
         budget = int(total * KEPT_FRACTION / usage)
         share = bisect_right(range(1, budget), budget, key=lambda limit: _total_size(db, limit))
@@ -64,6 +67,7 @@ class FairShareTable:
         while (surplus := self._delete_oldest(db, share, surplus)) > 0 and share:
             share //= 2
         drop_empty_shares(db)
+        return True
 
     def _delete_oldest(self, db: Connection, share: int, surplus: int) -> int:
         """Delete the oldest rows without which a job still has `share`. Return what is left of `surplus`."""

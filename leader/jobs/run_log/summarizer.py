@@ -15,11 +15,10 @@ from leader.jobs.history.records import split_record_key
 from leader.jobs.history.store import JobHistoryStore
 from leader.jobs.run_log.coverage import gaps_before
 from leader.jobs.run_log.database import Connection, LogUnavailableError
-from leader.jobs.run_log.logged_run import LoggedRun
+from leader.jobs.run_log.logged_run import SHOWN_STATE, LoggedRun
 from leader.jobs.run_log.recorder import RunRecorder
 from leader.jobs.run_log.retention import ANY_JOB
 from leader.model.day_summary import SLOTS, DaySummary, SlotMark, first_slot_ms, shortest_slot_ms
-from leader.model.gap import LINE_NONCE_PREFIX
 from leader.model.run_log import RunLogGap
 from leader.model.runs import ENDED, RunState
 from leader.model.view import ClusterView
@@ -29,8 +28,6 @@ SLOW_FACTOR, MIN_SLOW_EXTRA_MS = 2, 2 * SECOND_MS
 """A slow run exceeds the usual duration by both, since a short job doubles its time on any busy machine."""
 MIN_SAMPLES, ENOUGH_SAMPLES = 3, 10
 MAX_DURATION_MS = 2**32 - 1
-SHOWN_STATE = f"iif(state='done' AND instr(id, '{LINE_NONCE_PREFIX}') AND NOT is_code_known, 'ended', state)"
-"""`shown_state` in SQL."""
 
 
 class JobSlots:

@@ -1,5 +1,6 @@
 """The routes of a real agent that has not started, and so contacts no Redis server."""
 
+import asyncio
 import json
 import logging
 from types import SimpleNamespace
@@ -50,9 +51,10 @@ async def test_route_uses_component_that_was_replaced_after_registration(
     agent: Agent, router: Router
 ) -> None:
     """A feature's component is looked up for each request."""
-    trends = SimpleNamespace(report=lambda job: {"job": job})
-    agent.features.job_trend.start(lambda _scope: trends)
-    assert json.loads(router.respond(HttpRequest("GET", "/v1/job-trend/new")).body) == {"job": "new"}
+    agent.features.run_log.start(lambda _scope: SimpleNamespace(trends=lambda job: asyncio.sleep(0, [job])))
+    agent.records.loaded.set()
+    response = await router.respond(HttpRequest("GET", "/v1/job-trend/new")).produce()
+    assert json.loads(response.body) == ["new"]
 
 
 def add_job(agent: Agent, name: str) -> None:

@@ -5,7 +5,6 @@ from itertools import permutations
 
 import pytest
 
-from leader.jobs.history.daily_totals import DayTotals, JobDailyTotals
 from leader.jobs.history.disable_carry_over import DISABLED_LINE_SCHEMA
 from leader.jobs.history.durations import COMMAND_DURATION_SCHEMA
 from leader.jobs.history.records import (
@@ -19,7 +18,6 @@ from leader.jobs.history.records import (
 )
 from leader.jobs.history.run_control import RUN_DETAILS_SCHEMA
 from leader.jobs.history.tickets import TICKET_SCHEMA
-from leader.jobs.history.trend_file import decode_totals
 from leader.model.facts import MAX_FACTS_CHARS
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry
@@ -116,18 +114,6 @@ def test_control_characters_are_replaced_instead_of_losing_the_record() -> None:
     disable = DISABLE_SCHEMA.decode([1, 2, "a\x1b\udc80", "b\n", "web1"])
     assert (disable.until_ms, disable.reason, disable.user) == (2, "a??", "b?")
     assert OUTPUT_SCHEMA.decode([RUN, "b\n", False, ""]).user == "b?"
-
-
-def test_trend_totals_ignore_further_items() -> None:
-    """Otherwise a downgrade would lose a month of totals."""
-    text = json.dumps([[[9, 1, 2, 3, 4, 5, 1, 6]], [[*RUN, {}, NEW]], 7, 8, NEW])
-    assert decode_totals(text) == JobDailyTotals({9: DayTotals(1, 2, 3, 4, 5, 1)}, (ENTRY,), 7, 8)
-
-
-@pytest.mark.parametrize("text", ["", "{}", "[[],[],7]", "[[[9,-1]],[],7,8]", '[[],[["id"]],7,8]'])
-def test_damaged_trend_totals_are_empty(text: str) -> None:
-    """They then start again."""
-    assert decode_totals(text) == JobDailyTotals()
 
 
 def test_record_key_splits_into_job_and_election() -> None:

@@ -74,13 +74,13 @@ async def test_rounds_back_off_until_a_gap_or_a_peer_appears(new_node, start, ch
 
 
 async def test_copier_reports_asking_from_a_new_gap_until_the_end_of_the_round(new_node, start):
-    """A listing then says that its gaps may still close. The round has three requests."""
+    """A listing then says that its gaps may still close. The round has five requests."""
     node, peer = new_node(), await with_rows(new_node("b"), [HOUR_MS], (1, clock.wall_ms()))
     link = Link(node, peer.service.respond)
     states = [(link.copier.is_asking, link.copier.has_found_runs)]
     await node.recorder.flush()
     start(link.copier.run())
-    for delay_s in (0.5, SETTLE_DELAY_S, 1, 2):
+    for delay_s in (0.5, SETTLE_DELAY_S, 1, 4):
         await asyncio.sleep(delay_s)
         states.append((link.copier.is_asking, link.copier.has_found_runs))
     assert states == [(False, False), (True, False), (True, False), (True, True), (False, False)]
@@ -107,9 +107,10 @@ async def test_each_batch_closes_its_part_of_the_gap(new_node, monkeypatch, supp
     peer = await with_rows(new_node("b"), times_ms, (supplied_since * MINUTE_MS, clock.wall_ms()))
 
     def respond(request):
-        return refuse(request) if len(link.requests) == 6 else peer.service.respond(request)
+        kinds.append(request["kind"])
+        return refuse(request) if kinds.count("runs") == 5 else peer.service.respond(request)
 
-    link = Link(node, respond)
+    kinds, link = [], Link(node, respond)
     with pytest.raises(LogUnavailableError):
         await link.copier._copy_from("b")
     assert await logged_times(node) == times_ms[4:]
@@ -131,11 +132,13 @@ async def test_offered_coverage_is_current_or_else_the_stored_one(new_node, disk
     since_ms, node = clock.wall_ms(), await with_rows(new_node(), [], (1, 2))
     await asyncio.sleep(60)
     assert await node.service.respond({"kind": "coverage"}) == {
-        "periods": [(1, 2), (since_ms, since_ms + MINUTE_MS)]
+        "periods": [(1, 2), (since_ms, since_ms + MINUTE_MS)],
+        "has_days": True,
     }
     disk.free = 0
     assert await new_node().service.respond({"kind": "coverage"}) == {
-        "periods": [(1, 2), (since_ms, since_ms)]
+        "periods": [(1, 2), (since_ms, since_ms)],
+        "has_days": True,
     }
 
 

@@ -171,12 +171,13 @@ def test_trim_mark_is_copied_only_if_it_lies_within_the_period(db, since_minute,
     assert exported == [(run, trimmed_minute * MINUTE)]
 
 
-def test_file_of_an_older_release_gets_the_missing_column(db):
+def test_file_of_an_older_release_gets_the_missing_column(db, tmp_path):
     """Each start runs the migration."""
-    run_table.add(db, [row(1)])
+    with db:
+        run_table.add(db, [row(1)])
     db.execute("ALTER TABLE runs DROP COLUMN is_code_known")
     for _ in range(2):
-        run_table.add_missing_column(db)
+        run_table.migrate(db, tmp_path / "trends.tsv")
     assert found(db) == [row(1)]
 
 

@@ -87,7 +87,7 @@ async def test_interrupted_copy_is_continued_in_small_pages(tmp_path, monkeypatc
         await b.service.copier._copy_from("a")
         ours, theirs = [await node.service.list_runs(RunQuery(limit=1000)) for node in (b, a)]
     assert (len(ours.runs), ours.runs, ours.gaps) == (300, theirs.runs, theirs.gaps)
-    assert len(server.messages) < 76
+    assert len(server.messages) < 90
     assert max(map(len, server.messages)) < 1.4 * peers.PAGE_BYTES
 
 
