@@ -14,8 +14,7 @@ base_packages=(apprise binutils busybox-static ca-certificates cron curl e2fspro
 make_stage() {
     case $1 in
     lint) make --no-print-directory lint ;;
-    everyday) make --no-print-directory test ;;
-    *) make --no-print-directory "$1-test" ;;
+    *) make --no-print-directory test STAGE="$1" ;;
     esac
 }
 

@@ -1,4 +1,6 @@
-"""`make peers MINUTES=n SEEDS=a,b`: compare this project with Redlock under the same faults.
+"""Compare this project with Redlock under the same faults.
+
+    python -m tests.chaos.compare --minutes 3 --seeds 2,3
 
 For each seed, `leader` runs for the given minutes, then Redlock runs with the same server count and fault
 rounds. Needs root, like `make chaos`. See `overlaps.py` for the metric and `peer_lock.py` for Redlock usage.

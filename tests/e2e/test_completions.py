@@ -20,7 +20,11 @@ from tests.support.inventories import CrontabTree
 from tests.support.job_api import run_job
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.xdist_group("completions"), pytest.mark.needs("zsh", "fish")]
+pytestmark = [
+    pytest.mark.stage("timing"),
+    pytest.mark.xdist_group("completions"),
+    pytest.mark.needs("zsh", "fish"),
+]
 
 BIN = Path(sys.executable).parent
 CRONTAB = """LEADER_SOCKET={socket}

@@ -123,7 +123,7 @@ def test_commands_give_advice_for_a_container(group):
     assert [each for each in report["findings"] if each["code"].startswith("crontab")] == []
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_new_job_on_a_follower_advises_to_wait_for_a_leader_with_its_line(group):
     """The old replica leads, and could not run it by hand. The new one has also logged its warning."""
     group.start(f"{NEVER} true\n", 1)

@@ -13,7 +13,7 @@ from tests.support.polling import until
 from tests.support.replicas import COMMAND, JSON_COMMAND, replica_group
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("cron"),
     pytest.mark.needs("root", "unshare", "nsenter", "setpriv", "gcc"),
     pytest.mark.timeout(1000),
 ]

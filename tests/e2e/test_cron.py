@@ -10,6 +10,7 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.polling import until
 
 pytestmark = [
+    pytest.mark.stage("timing"),
     pytest.mark.cron,
     pytest.mark.needs("root", "cron", "unshare", "mount", "gcc"),
     pytest.mark.timeout(240),

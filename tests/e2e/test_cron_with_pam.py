@@ -5,7 +5,7 @@ import pytest
 from tests.support.cron_cluster import CronNode, RecordedRun, cron_cluster, needs_cron_cluster
 from tests.support.polling import until
 
-pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.stage("cron"), needs_cron_cluster, pytest.mark.timeout(200)]
 
 CRONTAB = """\
 * * * * * root record "called-with-$XDG_RUNTIME_DIR"

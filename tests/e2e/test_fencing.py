@@ -26,6 +26,7 @@ from tests.support.processes import run
 from tests.support.redis_servers import RedisServers
 
 pytestmark = [
+    pytest.mark.stage("timing"),
     pytest.mark.xdist_group("fencing"),
     pytest.mark.needs("initdb", "postgres", "psql", "redis-cli", "setpriv"),
 ]

@@ -10,7 +10,7 @@ from tests.support.polling import until
 from tests.support.replicas import replica_group
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("cron"),
     pytest.mark.needs("root", "runsc", "curl"),
     pytest.mark.timeout(600),
     pytest.mark.xdist_group("gvisor"),  # each system call costs much CPU

@@ -9,7 +9,7 @@ from tests.support.job_api import problem_kinds, status_of
 from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.polling import until
 
-pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.stage("cron"), needs_cron_cluster, pytest.mark.timeout(300)]
 CRONTAB = "* * * * * root LEADER_JOB=job leader is-leader && record job\n"
 WINDOW_END_S = 10
 

@@ -12,7 +12,7 @@ from tests.e2e.setup_machines import ADDRESS, CONFIG_FILE, assert_refused, needs
 from tests.support.node import PROJECT
 from tests.support.polling import until
 
-pytestmark = [needs_setup_machines, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.stage("timing"), needs_setup_machines, pytest.mark.timeout(240)]
 URL = f"redis://{ADDRESS}:6379"
 SERVER = "redis-server --protected-mode no --save '' --dir /run"
 PROXY = f"PYTHONPATH={PROJECT} {sys.executable} -m tests.support.hosted_redis {ADDRESS} 6379 6380"

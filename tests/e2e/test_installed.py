@@ -13,6 +13,7 @@ from tests.e2e.shells import SCRIPT
 from tests.support.processes import run, running
 
 pytestmark = [
+    pytest.mark.stage("timing"),
     pytest.mark.xdist_group("installed"),  # otherwise each worker builds and installs its own wheel
     pytest.mark.timeout(180),  # includes the installation
 ]

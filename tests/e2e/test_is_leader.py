@@ -10,6 +10,8 @@ from leader.base.durations import SECOND_NS
 from tests.e2e.asking import IsLeaderRunner, is_one_line_error
 from tests.unit.api.fakes import FakeSource, thread
 
+pytestmark = pytest.mark.stage("everyday")
+
 
 def test_is_leader_exits_0_silently_on_leader(path: Path, ask: IsLeaderRunner) -> None:
     """Cron would mail any output of `leader is-leader && job`."""

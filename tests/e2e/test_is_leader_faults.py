@@ -26,7 +26,7 @@ def test_missing_agent_exits_3_with_remedy(tmp_path: Path, ask: IsLeaderRunner) 
     assert "start `leader agent`, or name its socket with --socket or LEADER_SOCKET" in complaint
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 @pytest.mark.parametrize(("arguments", "timeout_s"), [((), 1.0), (("--timeout", "1500ms"), 1.5)])
 def test_stopped_agent_exits_3_after_timeout(
     path: Path, ask: IsLeaderRunner, arguments: tuple[str, ...], timeout_s: float
@@ -50,7 +50,7 @@ def test_expired_response_is_retried(path: Path, ask: IsLeaderRunner) -> None:
         assert ask("--timeout", "20s") == (0, "", "")
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_response_read_after_lease_expiry_exits_3(path: Path, ask: IsLeaderRunner) -> None:
     """The client is stopped between request and response. No pause extends a lease (rule R6)."""
     with process(path, remaining_ms=500) as agent:

@@ -15,6 +15,8 @@ from tests.support.polling import until
 from tests.support.processes import run
 from tests.unit.api.fakes import process
 
+pytestmark = pytest.mark.stage("timing")
+
 ALLOWED_MODULES = {
     "_socket",
     "leader",
@@ -70,8 +72,7 @@ def test_duration_option_imports_only_the_duration_parser(path: Path, ask: IsLea
     assert "re" not in added
 
 
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 @pytest.mark.timeout(240)
 def test_thousand_concurrent_calls_all_get_correct_exit_code(ask: IsLeaderRunner) -> None:
     """Cron starts many jobs in one second. The agent is real, and some calls name an unknown election.
@@ -100,8 +101,7 @@ def test_thousand_concurrent_calls_all_get_correct_exit_code(ask: IsLeaderRunner
     assert done.stderr == ""
 
 
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 def test_thousand_requests_queued_at_stopped_agent_succeed_after_resume(path: Path) -> None:
     """A full listen backlog rejects none of them."""
     answers: list[bool] = []

@@ -25,7 +25,7 @@ from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(180)]
 CRONTAB = r"""LEADER_SOCKET={socket}
 PATH={bin}:/usr/bin:/bin
 GREETING=hello

@@ -17,7 +17,7 @@ from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api.fakes import thread
 from tests.unit.api.lease_clock import long_lease_source
 
-pytestmark = pytest.mark.slow  # it downloads packages
+pytestmark = pytest.mark.stage("cron")  # it downloads packages
 APPLICATION_PINS = {"redis": "5.2.1", "typer": "0.15.4", "rich": "13.9.4"}
 APPLICATION = f"""
 import asyncio, sys

@@ -142,7 +142,7 @@ def test_job_prints_1_gb_in_bounded_memory_while_the_agent_hangs(agent):
     assert agent.output() == b"x" + bytes(KEPT_BYTES - 6) + b"last\n"
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_run_whose_command_never_starts_ends_its_log(agent):
     """The fake agent never confirms its leadership."""
     with started(once(agent, "echo text", "--stop-on-loss")) as guard:
@@ -151,7 +151,7 @@ def test_run_whose_command_never_starts_ends_its_log(agent):
     assert agent.ends() == ["run"]
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 @pytest.mark.needs("root", "unshare")
 def test_log_is_complete_if_the_relay_dies_with_the_guard(agent):
     """The guard is the first process of a PID namespace, as in a container."""
@@ -161,7 +161,7 @@ def test_log_is_complete_if_the_relay_dies_with_the_guard(agent):
     assert (agent.output(), agent.ends()) == (output, ["run"])
 
 
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 @pytest.mark.timeout(180)
 def test_200_jobs_that_end_together_all_finish_their_uploads(agent):
     """The agent queues 32 chunks and stores 150 a second, so together they take twice the upload timeout."""

@@ -10,7 +10,12 @@ from tests.e2e.released import Release, shared_release
 from tests.support.cron_cluster import MINUTE_S, CronCluster, cron_cluster, needs_cron_cluster
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.slow, needs_cron_cluster, pytest.mark.needs("git"), pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.stage("cron"),
+    needs_cron_cluster,
+    pytest.mark.needs("git"),
+    pytest.mark.timeout(600),
+]
 CRONTAB = "* * * * * root leader is-leader && record report && sleep 600\n"
 RUN_TIMEOUT_S = 150
 

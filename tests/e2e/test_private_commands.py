@@ -11,7 +11,7 @@ from tests.support.example_jobs import install_crontab
 from tests.support.inventories import inventory_of
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.needs("root", "setpriv"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.needs("root", "setpriv"), pytest.mark.timeout(180)]
 
 LINES = """\
 0 2 * * * root leader is-leader && export-orders hunter1

@@ -18,7 +18,12 @@ from tests.support.job_api import problem_kinds, request
 from tests.support.polling import always, until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), needs_cron_cluster, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.stage("cron"),
+    pytest.mark.needs("git"),
+    needs_cron_cluster,
+    pytest.mark.timeout(600),
+]
 LINE = "0 0 29 2 * root leader once rare -- true\n"
 ALERT_DELAY_S = 100
 """Longer than an upgraded agent takes to send any alert, since its long delays are removed."""

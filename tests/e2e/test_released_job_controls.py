@@ -18,7 +18,7 @@ from tests.support.gated_jobs import GatedJob, final_state
 from tests.support.job_api import problem_kinds, run_job, status_of
 from tests.support.polling import always, until
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(720)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.needs("git", "root"), pytest.mark.timeout(720)]
 CURRENT_PROGRAMS = Path(sys.executable).parent
 RAN = ProcessResult(0, "ran\n")
 LEAP_DAY = "0 3 29 2 * root"

@@ -26,7 +26,7 @@ from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("cron"),
     pytest.mark.needs("git", "flock"),
     needs_cron_cluster,
     pytest.mark.timeout(1200),

@@ -13,7 +13,7 @@ from tests.support.logged_jobs import finish_job, guarded_job
 from tests.support.polling import until
 from tests.support.processes import ProcessResult
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("git", "root"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.needs("git", "root"), pytest.mark.timeout(300)]
 SECRET = "s3cret"
 
 

@@ -14,7 +14,7 @@ from tests.support.job_api import status_of
 from tests.support.polling import until
 from tests.support.processes import Process
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.needs("git"), pytest.mark.timeout(180)]
 OPTIONS = {"plain": (), "stop-on-loss": ("--stop-on-loss",)}
 FAILURE = "echo upgraded >&2; exit 3"
 

@@ -17,7 +17,7 @@ from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import PROJECT, running
 
-pytestmark = [pytest.mark.xdist_group("retries"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("retries"), pytest.mark.timeout(180)]
 STOPPED = 75
 LONG_TIMEOUT = f"--timeout={WAIT_TIMEOUT_S:g}s"
 """An option for commands whose default timeout a busy machine can exceed."""
@@ -172,7 +172,7 @@ def test_forced_run_on_follower_makes_one_attempt_in_term_0(leader: Node, follow
     assert (run["state"], run["node"], run["manual"]) == ("failed", follower.name, True)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("cron")
 @pytest.mark.needs("root", "setpriv")
 def test_run_that_survives_being_killed_stays_running_and_is_stuck(leader: Node, tmp_path: Path) -> None:
     """Without CAP_KILL, the guard cannot signal another user's process, as with an ordinary user's `sudo`.

@@ -11,6 +11,8 @@ from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.processes import run
 
+pytestmark = pytest.mark.stage("timing")
+
 UNKNOWN, TRY_LATER = 3, 75
 COMMANDS = {
     "is-leader": (["is-leader"], UNKNOWN),

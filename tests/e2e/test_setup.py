@@ -27,7 +27,7 @@ from tests.support.node import PROJECT
 from tests.support.polling import until
 from tests.support.shell import Shell
 
-pytestmark = [needs_setup_machines, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.stage("timing"), needs_setup_machines, pytest.mark.timeout(240)]
 NOT_ROOT = "setpriv --reuid 65534 --inh-caps +dac_override --ambient-caps +dac_override"
 """A command prefix for a non-root user who can still start a Python in root's directories."""
 
@@ -159,7 +159,7 @@ def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) ->
     assert answer.said.split() == own
 
 
-@pytest.mark.slow
+@pytest.mark.stage("cron")
 @pytest.mark.needs("git")
 def test_join_tokens_work_between_versions(nodes: list[Shell], tmp_path: Path) -> None:
     """Each version joins with the other's token, and this one takes over the released version's files."""

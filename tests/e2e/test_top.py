@@ -24,7 +24,7 @@ from tests.support.job_api import run_job
 from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.xdist_group("agents"), pytest.mark.needs("tmux")]
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("agents"), pytest.mark.needs("tmux")]
 
 
 @pytest.fixture(scope="module")

@@ -8,6 +8,8 @@ import pytest
 
 from tests.faults.link import HOST, Link
 
+pytestmark = pytest.mark.stage("timing")
+
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Return all data to the client."""

@@ -12,6 +12,8 @@ from leader.base.clock import now_ns
 from tests.faults.proxy import Fault, Proxy, connect
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.stage("timing")
+
 SHORT_TIMEOUT_S = 0.1
 LONG_TIMEOUT_S = 10.0
 

@@ -43,6 +43,8 @@ from tests.support.polling import WAIT_TIMEOUT_S, eventually, until
 from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS, servers_here
 
+pytestmark = pytest.mark.stage("timing")
+
 each_server = pytest.mark.parametrize("program", PROGRAMS)
 
 RULES = MINIMAL_ACL.format(cluster=CLUSTER).split()

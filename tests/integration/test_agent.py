@@ -17,7 +17,11 @@ from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.redis_servers import RedisServers
 from tests.support.watch import LeaderMonitor
 
-pytestmark = [pytest.mark.xdist_group("agent"), pytest.mark.timeout(240)]  # they wait, so they start first
+pytestmark = [
+    pytest.mark.stage("everyday"),
+    pytest.mark.xdist_group("agent"),
+    pytest.mark.timeout(240),
+]  # they wait, so they start first
 LEASE_S = 10
 """Outlasts a stall, and is shorter than `LONG_LEASE_S` because many of these tests wait for it to expire."""
 HEARTBEAT_S = LEASE_S / 3
@@ -55,7 +59,7 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     assert [node.query("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
-@pytest.mark.timing  # a stall can delay the heartbeat at which the leader first sees a node
+@pytest.mark.stage("timing")  # a stall can delay the heartbeat at which the leader first sees a node
 def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: RedisServers) -> None:
     """The release names the best-ranked other node, which then takes over.
 

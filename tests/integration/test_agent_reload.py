@@ -51,7 +51,7 @@ def test_is_leader_exits_0_during_a_reload(endless_lease: Cluster) -> None:
     assert set(codes) == {0}
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_once_runs_its_job_during_a_reload(endless_lease: Cluster) -> None:
     """Even `--wait 0s` waits until the new process knows whether it leads."""
     leader = endless_lease.wait_for_leader()

@@ -10,8 +10,9 @@ from tests.support.agents import Cluster, Settings, short_directory, term_of
 from tests.support.polling import until
 from tests.support.receivers import ALERT_TIMEOUT_S
 
+pytestmark = pytest.mark.stage("cron")
 
-@pytest.mark.slow
+
 @pytest.mark.timeout(600)
 def test_hung_alert_command_delays_no_reload_or_exit_and_times_out(tmp_path: Path) -> None:
     """Its first three calls hang and ignore SIGTERM. The alert is not lost, and no term ends by them."""

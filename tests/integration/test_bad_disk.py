@@ -11,7 +11,7 @@ from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("bad-disk")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("bad-disk")]
 BAD_CONFIGURATION, TEMPORARY_FAILURE = 78, 75
 
 

@@ -15,6 +15,8 @@ from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, sh
 from tests.support.job_api import run_job
 from tests.support.polling import until
 
+pytestmark = pytest.mark.stage("cron")
+
 CHANNEL = ClusterRedisKeyspace(CLUSTER, "", 0).calls_channel
 RELEASED_PATTERNS = ("resetkeys", f"~leader:{CLUSTER}:*", "resetchannels", f"&leader:{CLUSTER}:*")
 """The keys and channels that every released `leader setup` has granted."""
@@ -42,7 +44,6 @@ def saved_callers(node: Node) -> dict[str, list[str]]:
     return {job: callers for job, (_, callers) in jobs.items()}
 
 
-@pytest.mark.slow
 def test_leader_learns_of_a_followers_call_and_ignores_bad_messages(
     restricted: tuple[Cluster, redis.Redis],
 ) -> None:

@@ -45,7 +45,7 @@ def test_wait_exits_3_if_no_agent_appears_before_the_timeout(pair: Cluster) -> N
         follower.start()
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_quorum_lists_server_generations_and_registered_nodes(pair: Cluster) -> None:
     """It queries the servers directly, so it also works without an agent."""
     leader = pair.settle()
@@ -80,7 +80,7 @@ def test_quorum_reports_an_unreachable_server_in_one_line(pair: Cluster) -> None
     assert verdict.startswith("generation 2 may not begin yet: 0 of 1 Redis server stores")
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:
     """It would delete a leader's lease. The error names the running agents."""
     leader = pair.settle()
@@ -90,7 +90,7 @@ def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:
     assert leader.leads()
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_lease_can_be_changed_by_stop_purge_and_restart(long_lease: Cluster) -> None:
     """This is the manual's procedure for clusters that can be without a leader for a while."""
     leader = long_lease.wait_for_leader()

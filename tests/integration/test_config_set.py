@@ -9,7 +9,7 @@ from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.node import Node, ProcessResult, Settings
 from tests.support.polling import until
 
-pytestmark = pytest.mark.xdist_group("config-set")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("config-set")]
 
 
 @pytest.fixture(scope="module")

@@ -28,7 +28,10 @@ from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
 from tests.support.polling import eventually
 from tests.support.redis_servers import RedisServers
-from tests.support.servers import PROGRAMS
+from tests.support.servers import marked_programs
+
+pytestmark = pytest.mark.stage("everyday")
+PROGRAMS = marked_programs(redis=pytest.mark.stage("process"))
 
 SEEDS = range(6)
 STEPS = 400

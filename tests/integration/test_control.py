@@ -17,7 +17,7 @@ from tests.support.polling import always, until
 from tests.support.processes import Process
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("control")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("control")]
 
 
 @pytest.fixture

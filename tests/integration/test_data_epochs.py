@@ -10,6 +10,8 @@ from leader.jobs.catch_up.evidence import DataEpoch
 from tests.integration.instances_on_servers import TIMEOUT_NS, back_up, lease_client
 from tests.support.redis_servers import RedisServers
 
+pytestmark = pytest.mark.stage("timing")
+
 HOUR_MS = 3_600_000
 
 

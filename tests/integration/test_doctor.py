@@ -21,7 +21,7 @@ from tests.support.redis_servers import RedisServers
 
 AHEAD_MS = 3_600_000
 NOBODY = 65_534
-pytestmark = pytest.mark.xdist_group("doctor")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("doctor")]
 BROKEN = 78
 LEASE = "3s"
 

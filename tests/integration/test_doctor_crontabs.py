@@ -31,6 +31,8 @@ from tests.support.cron import minutes_of_busybox, refused_by_debian
 from tests.support.doctor import check_file, check_text
 from tests.support.node import Node
 
+pytestmark = pytest.mark.stage("timing")
+
 
 @pytest.mark.needs("root", "cron", "unshare", "mount")
 def test_doctor_reports_exactly_the_files_that_debian_cron_ignores() -> None:
@@ -101,7 +103,7 @@ def test_lsb_names_option_is_detected_in_cron_defaults(tmp_path: Path, line: str
     assert not uses_lsb_names(tmp_path / "missing")
 
 
-@pytest.mark.slow
+@pytest.mark.stage("cron")
 @pytest.mark.needs("root", "unshare", "busybox-crond")
 def test_schedule_parser_matches_busybox_crond() -> None:
     """Each field is tested in each form. This needs a busybox with crond."""

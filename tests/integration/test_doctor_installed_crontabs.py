@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.stage("timing")
+
 MACHINE = """
 set -e
 mount --bind "$1" /etc/cron.d

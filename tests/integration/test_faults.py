@@ -25,7 +25,11 @@ from tests.support.polling import always, until
 from tests.support.redis_servers import RedisServers
 from tests.support.watch import LeaderMonitor
 
-pytestmark = [pytest.mark.xdist_group("faults"), pytest.mark.needs("unshare")]  # SO_PEERCRED: on Linux
+pytestmark = [
+    pytest.mark.stage("timing"),
+    pytest.mark.xdist_group("faults"),
+    pytest.mark.needs("unshare"),
+]  # SO_PEERCRED: on Linux
 
 FaultInjector = Callable[[ProxyGroup, tuple[int, ...]], None]
 

@@ -2,10 +2,14 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.integration.long_leases import seeded_quorum
 from tests.support.agents import Cluster, Settings, short_directory
 from tests.support.job_api import status_of
 from tests.support.polling import until
+
+pytestmark = pytest.mark.stage("timing")
 
 FIPS_MODE = """
 import hashlib, pathlib, sys

@@ -11,7 +11,11 @@ from tests.support.agents import Cluster, Node
 from tests.support.polling import until
 
 CONTAINER = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
-pytestmark = [pytest.mark.needs("root", "unshare", "nsenter"), pytest.mark.xdist_group("agent-process")]
+pytestmark = [
+    pytest.mark.stage("timing"),
+    pytest.mark.needs("root", "unshare", "nsenter"),
+    pytest.mark.xdist_group("agent-process"),
+]
 
 
 def pid_1_of(node: Node) -> psutil.Process:

@@ -13,7 +13,7 @@ from tests.support.polling import until
 from tests.support.processes import running
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("fitness")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("fitness")]
 
 
 @contextmanager

@@ -3,12 +3,16 @@
 import signal
 from contextlib import closing
 
+import pytest
+
 from leader.api.guard import HandoverGuardConnection
 from leader.base.clock import now_ns
 from leader.base.durations import MINUTE_NS
 from tests.integration.long_leases import seeded_quorum
 from tests.support.agents import Cluster, Settings, short_directory, term_of
 from tests.support.polling import until
+
+pytestmark = pytest.mark.stage("timing")
 
 FREEZABLE = """
 import os, signal, time

@@ -13,7 +13,7 @@ from tests.support.agents import Cluster, Node
 from tests.support.polling import until
 from tests.support.state_disk import StateDisk, start_on_own_disk
 
-pytestmark = pytest.mark.needs("root", "unshare", "nsenter", "mount")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.needs("root", "unshare", "nsenter", "mount")]
 MOUNT_TMPFS = "mount -t tmpfs -o size=40m,nr_inodes=200,mode=755 tmpfs state"
 MOUNT_DAMAGED_EXT4 = (
     "mkdir content && echo text > content/damaged && truncate -s 64M image && mkfs.ext4 -q -d content image"

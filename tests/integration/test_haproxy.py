@@ -17,7 +17,7 @@ from tests.support.ports import fetch, free_port, serving
 from tests.support.redis_servers import RedisServers
 from tests.support.slow_reload import SLOW_RELOAD_S, stalled_reload
 
-pytestmark = [pytest.mark.xdist_group("haproxy"), pytest.mark.needs("haproxy")]
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("haproxy"), pytest.mark.needs("haproxy")]
 EXAMPLE = PROJECT / "examples" / "haproxy" / "haproxy.cfg"
 METHODS = ("GET", "HEAD", "OPTIONS")
 MOVED_WITHIN_S = 1.0

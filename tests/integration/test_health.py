@@ -12,7 +12,7 @@ from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.ports import free_port
 
-pytestmark = pytest.mark.xdist_group("health")
+pytestmark = [pytest.mark.stage("everyday"), pytest.mark.xdist_group("health")]
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
 LOST = 75
 

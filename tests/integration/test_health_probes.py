@@ -9,7 +9,7 @@ from tests.support.pages import GUIDE, blocks
 from tests.support.polling import until
 from tests.support.processes import run
 
-pytestmark = pytest.mark.needs("curl")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.needs("curl")]
 PROBES = {
     "is-leader": "/leader",
     "health --live": "/livez",

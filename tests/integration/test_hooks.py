@@ -27,7 +27,7 @@ from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, always, until
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("hooks")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("hooks")]
 ELECTION = "hooked"
 
 

@@ -55,7 +55,7 @@ async def test_ssl_cert_reqs_applies_only_to_its_own_url(untrusted_url):
             await verified.ask(ObserveLease())
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 @pytest.mark.timeout(300)
 def test_quorum_change_moves_all_nodes_to_a_url_with_ssl_cert_reqs(untrusted_url):
     """The option alone is no change of the servers, so removing it is refused."""

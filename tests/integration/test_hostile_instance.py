@@ -19,7 +19,7 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.polling import always, until
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("hostile-instance")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("hostile-instance")]
 
 LEASE = "3s"
 FOR_S = 1.0

@@ -24,6 +24,8 @@ from tests.simulation.instance import ModelInstance, Request
 from tests.support.dead_nodes import ABOUT_KEY, NODES_KEY, DeadNode, register
 from tests.support.redis_servers import RedisServers
 
+pytestmark = pytest.mark.stage("timing")
+
 DAY_MS = 24 * 3600 * 1000
 
 

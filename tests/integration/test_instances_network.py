@@ -40,6 +40,8 @@ from tests.integration.instances_on_servers import (
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 from tests.support.redis_servers import RedisServers
 
+pytestmark = pytest.mark.stage("timing")
+
 TIMEOUT_MS = 200
 MAX_OVERRUN_MS = 1000
 """How long a loaded machine may suspend the test."""

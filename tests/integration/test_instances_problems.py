@@ -26,7 +26,7 @@ from tests.support.polling import eventually
 from tests.support.ports import free_port
 from tests.support.servers import PROGRAMS
 
-pytestmark = pytest.mark.parametrize("program", PROGRAMS)
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.parametrize("program", PROGRAMS)]
 
 ACL = MINIMAL_ACL.format(cluster="test")
 PASSWORD = "s3cret"

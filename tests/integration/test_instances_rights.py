@@ -16,6 +16,8 @@ from tests.integration.instances_on_servers import (
 )
 from tests.support.servers import PROGRAMS
 
+pytestmark = pytest.mark.stage("timing")
+
 PASSWORD = "pw"
 REVOKED = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")
 

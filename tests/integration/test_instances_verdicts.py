@@ -1,6 +1,7 @@
 """Every verdict of beat.lua, and every kind of data loss, on real servers."""
 
 import contextlib
+from collections.abc import Iterator
 
 import pytest
 
@@ -30,10 +31,20 @@ from tests.integration.instances_on_servers import (
 )
 from tests.support.polling import eventually, until
 from tests.support.redis_servers import RedisServers
-from tests.support.servers import PROGRAMS
+from tests.support.servers import marked_programs
+
+pytestmark = pytest.mark.stage("everyday")
+PROGRAMS = marked_programs(redis=pytest.mark.stage("process"))
 
 LEASE_MS = CONFIGURATION.lease_ms
 OTHER_CONFIGURATION_KEY = QuorumCompatibilityKey(2, "e" * 16, LEASE_MS)
+
+
+@pytest.fixture(params=PROGRAMS)
+def server(request: pytest.FixtureRequest) -> Iterator[RedisServers]:
+    """One server of each kind that can be restarted with its data."""
+    with servers(request.param, save=True) as quorum:
+        yield quorum
 
 
 async def test_observing_a_missing_record_creates_a_fresh_one(client: LeaseTestClient) -> None:

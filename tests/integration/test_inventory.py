@@ -11,7 +11,7 @@ from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
 from tests.support.inventories import CrontabTree, inventory_document, inventory_of
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.needs("cron"), pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.needs("cron"), pytest.mark.timeout(240)]
 
 
 @pytest.fixture
@@ -35,7 +35,6 @@ def start(cluster: Cluster, name: str, lines: str) -> tuple[Node, Path]:
     return node, crontab
 
 
-@pytest.mark.slow
 def test_hung_or_killed_scanner_does_not_affect_leadership(cluster: Cluster) -> None:
     """The inventory is stale, then incomplete; a stop kills a scanner that still runs."""
     node, crontab = start(cluster, "a", "@daily root leader is-leader && true\n" * 500)
@@ -60,7 +59,6 @@ def test_hung_or_killed_scanner_does_not_affect_leadership(cluster: Cluster) -> 
     assert not scanner.is_running()
 
 
-@pytest.mark.slow
 @needs_cron_cluster
 def test_inventory_agrees_with_real_cron() -> None:
     """Job names match, and neither cron's children nor another user's `cron` pass for the daemon."""

@@ -12,10 +12,11 @@ from leader.config.load import from_document
 from leader.model.runs import MAX_STORED_RUNS
 from tests.support.agents import quorum_of
 
+pytestmark = pytest.mark.stage("cron")
+
 JOBS_KEY = "leader:test:jobs"
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_all_runs_of_all_accepted_lines_are_copied() -> None:
     """With such long names, they would not fit into one reply."""

@@ -14,6 +14,8 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.job_api import claim, operate, request, run_job, status_of
 from tests.support.polling import until
 
+pytestmark = pytest.mark.stage("timing")
+
 DAY_MS = 86_400_000
 
 
@@ -43,8 +45,7 @@ def assert_jobs_remain(node: Node) -> None:
     assert run_job(node, "daily", gap_ms=DAY_MS) == run_job(node, "disabled") == "taken"
 
 
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 @pytest.mark.timeout(300)
 def test_job_limit_evicts_only_unimportant_jobs_and_warns(cluster: Cluster) -> None:
     """Gap and overlap hold although the servers have evicted those runs."""
@@ -62,7 +63,7 @@ def test_job_limit_evicts_only_unimportant_jobs_and_warns(cluster: Cluster) -> N
     assert request(node, "/v1/job-status")[1]["limit_warning"]
 
 
-@pytest.mark.slow
+@pytest.mark.stage("cron")
 @pytest.mark.needs("root", "unshare")
 def test_full_disk_stops_no_job_and_is_reported(cluster: Cluster) -> None:
     """Saving resumes when there is space again."""

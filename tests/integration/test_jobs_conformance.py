@@ -12,6 +12,8 @@ from tests.integration.sequences import ServerFault
 from tests.support.redis_servers import RedisServers
 from tests.support.servers import PROGRAMS
 
+pytestmark = pytest.mark.stage("timing")
+
 SEEDS = range(3)
 STEPS = 300
 

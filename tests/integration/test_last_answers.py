@@ -19,7 +19,7 @@ from tests.integration.long_leases import seed_released_lease_async
 from tests.support.polling import eventually
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("last-answers")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("last-answers")]
 
 RELOAD_PLAN = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
 

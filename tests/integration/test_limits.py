@@ -23,7 +23,7 @@ from tests.support.ports import fetch, free_port
 from tests.support.processes import running
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("limits")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("limits")]
 
 MANY = 10_000
 RESERVED_FILES = 500
@@ -125,8 +125,7 @@ def assert_responsive(node: Node, term: int, for_s: float) -> None:
     assert "Traceback" not in node.log()
 
 
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 def test_is_leader_works_with_ten_thousand_idle_socket_connections(
     leader: Node, figures: Callable[[str], None]
 ) -> None:
@@ -138,8 +137,7 @@ def test_is_leader_works_with_ten_thousand_idle_socket_connections(
     assert_responsive(leader, term, 0.1)
 
 
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 def test_probes_and_is_leader_work_with_ten_thousand_idle_tcp_connections(
     leader: Node,
 ) -> None:
@@ -151,8 +149,7 @@ def test_probes_and_is_leader_work_with_ten_thousand_idle_tcp_connections(
 
 
 @pytest.mark.parametrize("how", ["GET /v1/status", "GET /leader", "GET /v1/jobs", "POST /v1/pause", "FOO"])
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 def test_request_flood_by_unprivileged_user_does_not_delay_others(leader: Node, how: str) -> None:
     """Hundreds of connections pipeline requests, and read the responses at their own pace."""
     term, before = term_of(leader), len(leader.log().splitlines())
@@ -162,8 +159,7 @@ def test_request_flood_by_unprivileged_user_does_not_delay_others(leader: Node, 
 
 
 @pytest.mark.parametrize("how", ["GET /v1/events", "FOO"])
-@pytest.mark.slow
-@pytest.mark.saturating
+@pytest.mark.stage("load")
 def test_is_leader_is_accepted_in_time_behind_a_backlog_of_flooding_connections(
     quorum: RedisServers, how: str
 ) -> None:

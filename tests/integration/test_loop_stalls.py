@@ -47,7 +47,7 @@ from tests.support.full_cluster import full_crontab, full_histories, job_name
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.timeout(900)]
 TIMEOUT_S = 300
 MAX_ROUTE_SHARE = 0.5
 """About 100 ms on a current machine."""

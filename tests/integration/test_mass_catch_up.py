@@ -19,7 +19,7 @@ from tests.support.job_api import request
 from tests.support.polling import until
 from tests.support.processes import running
 
-pytestmark = [pytest.mark.slow, pytest.mark.saturating, pytest.mark.needs("gcc"), pytest.mark.timeout(700)]
+pytestmark = [pytest.mark.stage("load"), pytest.mark.needs("gcc"), pytest.mark.timeout(700)]
 PROGRAMS = Path(sys.executable).parent
 MINUTES_AGO = [40] * 80 + list(range(39, 19, -1))
 """When each job was due. Most were due together, and each of the others waits for its predecessor."""

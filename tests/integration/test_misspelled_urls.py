@@ -13,6 +13,8 @@ from tests.integration.api_responses import ROUTES, body
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.polling import until
 
+pytestmark = pytest.mark.stage("timing")
+
 SECRET = "zqxj"
 WEBHOOK_TOKEN = "webhook-token"
 """A secret in a URL's path. `config show` prints it, as the file that it reads does."""

@@ -41,7 +41,7 @@ INVALID_NAMES = [
 EXIT_CODES = {1, 2, 3, 75}
 ROOT = PeerCredentials(1, 0, 0, frozenset({0}))
 
-pytestmark = pytest.mark.xdist_group("odd-names")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("odd-names")]
 
 
 @pytest.mark.parametrize("invalid", [*INVALID_NAMES, "", "a\x00"])

@@ -23,7 +23,7 @@ from tests.support.polling import until
 from tests.support.ports import free_port
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("quorum-command")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("quorum-command")]
 TIMEOUT_NS = 10 * SECOND_NS
 HOUR_MS = 3_600_000
 

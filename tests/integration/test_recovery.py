@@ -20,7 +20,7 @@ from tests.support.constrained_cluster import (
 )
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("openssl"), pytest.mark.timeout(MAX_DURATION_S)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.needs("openssl"), pytest.mark.timeout(MAX_DURATION_S)]
 
 LEADER_WITHIN_LEASES = 3
 SETTLE_WITHIN_LEASES = 12
@@ -37,10 +37,10 @@ CONSTRAINTS = [
     pytest.param(
         Constraint(one_core=True, busy_processes=2, system_trust=True),
         id="a third of a core and the system's certificates",
-        marks=pytest.mark.saturating,
+        marks=pytest.mark.stage("load"),
     ),
     pytest.param(
-        Constraint(one_core=True, agents=30), id="30 agents on one core", marks=pytest.mark.saturating
+        Constraint(one_core=True, agents=30), id="30 agents on one core", marks=pytest.mark.stage("load")
     ),
 ]
 TRIGGERS: dict[str, Callable[[ConstrainedCluster], AbstractContextManager[None]]] = {

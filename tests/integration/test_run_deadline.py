@@ -100,7 +100,7 @@ def test_job_is_stopped_when_the_quorum_hangs(long_lease: Cluster, tmp_path: Pat
     )
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 @pytest.mark.parametrize("inject", FAULTS.values(), ids=FAULTS.keys())
 def test_whole_process_tree_is_killed_before_the_lease_deadline(
     long_lease: Cluster, tmp_path: Path, inject: FaultInjector
@@ -166,7 +166,7 @@ def test_handover_does_not_wait_out_the_grace_period_if_job_exits(
     assert leader.wait() == 0
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_one_lost_heartbeat_does_not_stop_a_job(long_lease: Cluster, tmp_path: Path) -> None:
     """More than the grace period remains of the lease, and the next heartbeat renews it."""
     leader = long_lease.wait_for_leader()

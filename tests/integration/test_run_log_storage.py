@@ -21,6 +21,8 @@ from tests.support.output_search import SECRET, files_with_secret
 from tests.support.polling import always, until
 from tests.support.state_disk import MOUNT_EXT4, MOUNT_TMPFS, start_on_own_disk
 
+pytestmark = pytest.mark.stage("timing")
+
 needs_own_disk = pytest.mark.needs("root", "unshare", "nsenter", "mount", "mkfs.ext4", "fsfreeze")
 DAMAGES: dict[str, Callable[[Path], object]] = {
     "deleted": Path.unlink,

@@ -11,7 +11,7 @@ from tests.support.fake_ssh import connect_by_fake_ssh
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.timeout(240)]
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from tests.support.agents import Cluster, Node, Settings, short_directory, term_
 from tests.support.polling import until
 from tests.support.processes import running
 
-pytestmark = [pytest.mark.slow, pytest.mark.saturating, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.stage("load"), pytest.mark.timeout(300)]
 LEASE_S = 5
 TIMEOUT_S = 120
 JOB_SAMPLE = b"\nleader_job_in_trouble{"

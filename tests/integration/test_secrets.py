@@ -29,6 +29,8 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.polling import until
 from tests.support.redis_servers import RedisServers
 
+pytestmark = pytest.mark.stage("timing")
+
 WORD = "kanarienvogel"
 IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL = (f"{WORD}/@:{number}#%" for number in range(4))
 PASSWORDS = (IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL)

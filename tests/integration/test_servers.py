@@ -9,6 +9,8 @@ from tests.integration.instances_on_servers import lease_client, servers
 from tests.support import servers as table
 from tests.support.servers import PROGRAMS
 
+pytestmark = pytest.mark.stage("timing")
+
 
 @pytest.mark.parametrize("program", PROGRAMS)
 async def test_each_server_has_the_expected_version(program: str, figures: Callable[[str], None]) -> None:

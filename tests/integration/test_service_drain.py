@@ -47,7 +47,7 @@ def copies() -> Iterator[DaemonCopies]:
         yield copies
 
 
-@pytest.mark.parametrize("command", ["pause", pytest.param("step-down", marks=pytest.mark.timing)])
+@pytest.mark.parametrize("command", ["pause", pytest.param("step-down", marks=pytest.mark.stage("timing"))])
 @with_service_and_flag
 @pytest.mark.parametrize("scripts", [0, 2], ids=["direct", "behind-scripts"])
 def test_drain_keeps_leading_until_a_slow_daemon_has_finished(
@@ -147,7 +147,7 @@ def test_drain_keeps_a_log_program_running_until_the_daemon_has_finished(
     assert copies.events() == CLEAN_MOVE[:3]
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_drain_lets_a_log_program_flush_after_the_end_of_its_input(
     endless_lease: Cluster, copies: DaemonCopies
 ) -> None:

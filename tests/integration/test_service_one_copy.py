@@ -148,7 +148,7 @@ def case(name: str, scenario: Scenario, mutant: str, *marks: pytest.MarkDecorato
     return pytest.param(scenario, mutant, id=name, marks=marks)
 
 
-EXPIRES = pytest.mark.timing
+EXPIRES = pytest.mark.stage("timing")
 """The kill precedes the takeover by only about a second."""
 CASES = [
     *(
@@ -185,7 +185,10 @@ CASES = [
     case("killed-agent", partial(agent_fails, signal.SIGKILL), "silence-extends-the-lease", EXPIRES),
     case("frozen-agent", partial(agent_fails, signal.SIGSTOP), "silence-extends-the-lease", EXPIRES),
     case(
-        "restarted-agent", agent_restarts_during_grace, "stopping-guard-never-reconnects", pytest.mark.timing
+        "restarted-agent",
+        agent_restarts_during_grace,
+        "stopping-guard-never-reconnects",
+        pytest.mark.stage("timing"),
     ),
     case("deploy", partial(deploy, stop_slowly, ()), "lock-is-not-checked"),
     case(
@@ -209,7 +212,7 @@ def test_two_copies_never_run_together(scenario: Scenario, _mutant: str) -> None
         assert sum(event.endswith("SIGTERM") for event in copies.events()) <= 1
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 @pytest.mark.parametrize(("scenario", "mutant"), CASES)
 def test_mutant_lets_two_copies_run_together(scenario: Scenario, mutant: str) -> None:
     """Otherwise the scenario would not test its guard."""

@@ -194,7 +194,7 @@ def test_half_closed_client_gets_its_denial_after_the_lookup(node: Node, send: S
     assert status(client) == 403
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 @pytest.mark.parametrize("reloads", [False, True])
 def test_run_is_not_interrupted_while_its_report_waits(node: Node, send: Send, *, reloads: bool) -> None:
     """A later run without a client is interrupted, which shows that the timeout has passed."""

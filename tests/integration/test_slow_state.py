@@ -19,6 +19,8 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.job_api import claim, operate, request, run_job, status_of
 from tests.support.polling import until
 
+pytestmark = pytest.mark.stage("timing")
+
 JUNK_LINE = f"x {'0' * STAMP_DIGITS} x\n".encode()
 """The slowest kind of damage: only the checksum shows it."""
 JUNK_BYTES = 100_000_000

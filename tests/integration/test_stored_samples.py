@@ -24,7 +24,7 @@ from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, sh
 from tests.support.job_api import operate, request, status_of
 from tests.support.polling import until
 
-pytestmark = pytest.mark.needs("gcc")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.needs("gcc")]
 each_release = pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
 each_outage = pytest.mark.parametrize("commit", [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP])
 CRONTAB_KEYS = ("lines", "removed")
@@ -150,7 +150,7 @@ def test_new_agent_opens_released_redis_data(cluster: Cluster, server: redis.Red
     assert_jobs_as_released(node, commit, has_inventories=True)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("cron")
 @pytest.mark.parametrize("age_ms", [10 * YEAR_MS], ids=["ten-years"])
 @each_release
 def test_old_records_still_apply(cluster: Cluster, server: redis.Redis, commit: str) -> None:

@@ -71,7 +71,7 @@ def faulty_servers(ours: Authority) -> Iterator[dict[str, str]]:
         }
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_each_tls_fault_is_reported_and_healthy_servers_elect_a_leader() -> None:
     """Status and doctor each report every fault in one line, and all healthy servers vote."""
     with contextlib.ExitStack() as stack:

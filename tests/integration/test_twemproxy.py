@@ -11,7 +11,7 @@ from tests.support.polling import until
 from tests.support.ports import free_port
 from tests.support.processes import running
 
-pytestmark = pytest.mark.needs("nutcracker")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.needs("nutcracker")]
 CONFIGURATION = """\
 pool:
   listen: 127.0.0.1:{port}

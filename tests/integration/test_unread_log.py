@@ -13,7 +13,7 @@ from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.redis_servers import RedisServers
 
-pytestmark = pytest.mark.xdist_group("unread-log")
+pytestmark = [pytest.mark.stage("timing"), pytest.mark.xdist_group("unread-log")]
 
 
 @pytest.fixture

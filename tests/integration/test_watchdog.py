@@ -22,6 +22,7 @@ from tests.support.redis_servers import RedisServers
 from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
 pytestmark = [
+    pytest.mark.stage("timing"),
     pytest.mark.xdist_group("watchdog"),
     pytest.mark.skipif(os.name != "posix", reason="FIFOs"),
 ]

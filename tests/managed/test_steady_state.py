@@ -9,7 +9,7 @@ from tests.managed.trial import SHORT_JOB, call_jobs, count_starts
 from tests.support.agents import term_of
 from tests.support.polling import always, until
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs(*REQUIREMENTS), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.stage("cron"), pytest.mark.needs(*REQUIREMENTS), pytest.mark.timeout(300)]
 MORE_ADDRESSES = ("10.9.0.101", "10.9.0.102")
 UNUSED_ADDRESS = "10.9.0.200"
 RECONNECT_MESSAGE = "no longer leads to the Redis server"

@@ -4,7 +4,7 @@ import pytest
 
 from tests.models.spin import Defines, SearchError, Verdict, declared_names, search, shortest_trace
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("spin", "gcc")]
+pytestmark = [pytest.mark.stage("model"), pytest.mark.needs("spin", "gcc")]
 
 # One search with all the largest bounds would be too large, so each search of the lease raises another.
 DELAYS = {"SERVERS": 3, "MAX_DELAYED": 1, "STEPS_PER_LEASE": 1}

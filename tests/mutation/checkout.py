@@ -67,9 +67,9 @@ class Checkout:
 
     def record_probes(self, stage: str, directory: Path) -> None:
         """Run a stage. A test may fail because of the probes, for example if it lists imported modules."""
-        target = "test" if stage == "everyday" else f"{stage}-test"
         options = f"TESTS={' '.join(PLUGIN)} --record-probes={directory} --tb=no -rN"
-        subprocess.run([*ISOLATED, "make", "--silent", target, options], cwd=self.path, check=False)
+        command = [*ISOLATED, "make", "--silent", "test", f"STAGE={stage}", options]
+        subprocess.run(command, cwd=self.path, check=False)
 
     def first_failure(self, tests: Sequence[str], timeout_s: float) -> Failure | None:
         """Run tests in this order, and return the first that fails or hangs."""

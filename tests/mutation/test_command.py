@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.sources import copy_source
 
-pytestmark = pytest.mark.needs("root", "unshare", "prlimit", "git", "make")
+pytestmark = [pytest.mark.stage("process"), pytest.mark.needs("root", "unshare", "prlimit", "git", "make")]
 
 SOURCE = """\
 def sign(number):

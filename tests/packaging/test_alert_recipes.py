@@ -20,7 +20,6 @@ from tests.support.polling import until
 from tests.support.receivers import ALERT_TIMEOUT_S
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-alert-recipes"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server"),
     pytest.mark.needs("apprise", "curl", "openssl"),

@@ -77,7 +77,6 @@ def target(deb: Path) -> Iterator[Target]:
         yield Target(booted)
 
 
-@pytest.mark.slow
 def test_role_installs_node_and_keeps_leadership_on_config_change(target: Target) -> None:
     """A second run only writes the changed configuration and reloads the agent."""
     assert target.play() >= 4
@@ -92,7 +91,6 @@ def test_role_installs_node_and_keeps_leadership_on_config_change(target: Target
     assert target.machine.do("systemctl is-enabled leader") == "enabled"
 
 
-@pytest.mark.slow
 def test_role_renames_a_cluster_while_another_node_still_leads_the_old_one(target: Target) -> None:
     """The play updates one node at a time, so a failure here would never let the other node follow."""
     target.play()
@@ -107,7 +105,6 @@ def test_role_renames_a_cluster_while_another_node_still_leads_the_old_one(targe
     target.machine.do("systemctl stop other; leader wait --timeout 60s")
 
 
-@pytest.mark.slow
 def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> None:
     """It stops until its variables have the new values."""
 
@@ -140,7 +137,6 @@ def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> N
     target.machine.do("leader config test-alert")
 
 
-@pytest.mark.slow
 def test_role_keeps_the_nodes_log_output_unless_its_variable_is_set(target: Target) -> None:
     """It adds no such key by itself, because version 0.5 would reject it."""
 
@@ -154,7 +150,6 @@ def test_role_keeps_the_nodes_log_output_unless_its_variable_is_set(target: Targ
     assert value_after_play(leader_log_output=False) is False
 
 
-@pytest.mark.slow
 def test_role_repairs_a_broken_crontab_and_installs_none_unless_all_pass(target: Target) -> None:
     """The files are checked against the new configuration, which permits their user."""
     good = "SHELL=/usr/bin/leader-once\n0 3 * * * nobody LEADER_JOB=report true"
@@ -177,7 +172,6 @@ def test_role_repairs_a_broken_crontab_and_installs_none_unless_all_pass(target:
     assert target.machine.do("find /tmp -name cron.d") == ""
 
 
-@pytest.mark.slow
 def test_role_creates_a_single_server_cluster_with_its_lease(target: Target) -> None:
     """Such a cluster may elect a leader before the lease is replaced. An invalid lease creates nothing."""
     target.machine.do("ip address add 10.0.0.11/32 dev lo")
@@ -209,7 +203,6 @@ def node_state(node: Machine) -> str:
     )
 
 
-@pytest.mark.slow
 @pytest.mark.needs("apprise", "cron", "ip", "openssl", "ssh", "sshd", "sudo", "unshare")
 @pytest.mark.timeout(8 * LONG_S)
 def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb: Path) -> None:

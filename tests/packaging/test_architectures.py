@@ -10,7 +10,7 @@ import pytest
 
 from tests.packaging.built import build
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("dpkg-deb", "rpm"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.needs("dpkg-deb", "rpm"), pytest.mark.timeout(600)]
 OTHER = {"x86_64": ("arm64", "aarch64", 183), "aarch64": ("amd64", "x86_64", 62)}
 """The other architecture's identifiers in Debian, RPM and ELF. Source: elf(5), e_machine."""
 

@@ -8,7 +8,6 @@ from tests.packaging.installed import FILE, PORTS, configure, installed, lead, t
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-boot"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "ip", "curl"),
     pytest.mark.timeout(300),

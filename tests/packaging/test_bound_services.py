@@ -11,7 +11,6 @@ from tests.support.examples import example
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-bound-services"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server"),
     pytest.mark.timeout(300),

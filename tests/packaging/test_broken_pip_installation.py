@@ -21,7 +21,6 @@ from tests.packaging.source import (
 from tests.support.polling import always, until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "redis-server", "cron"),
     pytest.mark.timeout(900),
 ]

@@ -6,7 +6,7 @@ from tests.packaging.late_run import assert_missed_run_starts_late
 from tests.packaging.machine import Machine
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("process"),
     pytest.mark.xdist_group("packages-catch-up"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(600),

@@ -26,7 +26,6 @@ from tests.support.kernel import HAS_EXIT_CODES
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "cron", "flock", "ip", "nsenter", "redis-check-rdb", "systemctl", "unshare"),
     pytest.mark.timeout(900),
 ]
@@ -244,6 +243,7 @@ def test_lines_claim_and_are_watched_under_busybox(deb: Path) -> None:
         assert_lines_claim_and_are_watched(nodes, Cron("busybox-crond", "busybox"))
 
 
+@pytest.mark.stage("debian13")
 def test_lines_claim_and_are_watched_under_cronie_with_bash_on_debian13(
     debian13_root: Path, deb: Path
 ) -> None:

@@ -14,7 +14,7 @@ from tests.packaging.image import build_image, import_redis_image, podman_machin
 from tests.support.polling import always, until
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("debian13"),
     pytest.mark.xdist_group("packages-container"),
     pytest.mark.needs("root", "unshare", "nsenter", "ldd", "redis-server"),
     pytest.mark.timeout(600),

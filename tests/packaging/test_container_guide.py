@@ -14,7 +14,7 @@ from tests.support.node import PROJECT
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("debian13"),
     pytest.mark.xdist_group("packages-container"),
     pytest.mark.needs("root", "unshare", "nsenter", "ldd", "redis-server"),
     pytest.mark.timeout(900),

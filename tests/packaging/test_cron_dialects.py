@@ -36,7 +36,7 @@ from tests.support.polling import until
 from tests.support.reloads import FIXED_MTIME, ReloadScans, swap_link
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("debian13"),
     pytest.mark.needs("root", "cron", "nsenter", "unshare"),
     pytest.mark.timeout(600),
 ]

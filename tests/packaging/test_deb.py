@@ -64,7 +64,6 @@ def files_of(booted: Machine) -> list[str]:
     return booted.do(f"for f in {places} {units}; do test ! -e $f -a ! -L $f || echo $f; done").split()
 
 
-@pytest.mark.slow
 def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) -> None:
     """A user's guarded crontab runs, an upgrade keeps the leadership, and a purge leaves nothing."""
     assert fresh.do("id -un leader; id -gn leader") == "leader\nleader"
@@ -96,7 +95,6 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     assert not fresh.succeeds("getent group leader")
 
 
-@pytest.mark.slow
 def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh: Machine) -> None:
     """The upgrade itself succeeds, and prints the remedy."""
     lead(fresh)
@@ -112,7 +110,6 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
     assert term(fresh) == before
 
 
-@pytest.mark.slow
 def test_upgrade_reloads_and_purge_stops_agent_without_systemd(fresh: Machine) -> None:
     """An agent under another supervisor is reloaded on upgrade and stopped on removal."""
     lead(fresh)
@@ -153,7 +150,6 @@ def rebuilt(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return package
 
 
-@pytest.mark.slow
 @pytest.mark.xdist_group("packages-rebuilt")
 def test_package_is_small_and_needs_no_python(rebuilt: Path) -> None:
     """An interpreter that is not stripped would exceed this size."""
@@ -161,7 +157,6 @@ def test_package_is_small_and_needs_no_python(rebuilt: Path) -> None:
     assert "python" not in subprocess.check_output(["dpkg-deb", "--field", rebuilt, "Depends"], text=True)
 
 
-@pytest.mark.slow
 @pytest.mark.xdist_group("packages-rebuilt")
 def test_build_is_reproducible(deb: Path, rebuilt: Path) -> None:
     """Two builds have identical contents, regardless of compression."""
@@ -173,7 +168,6 @@ def test_build_is_reproducible(deb: Path, rebuilt: Path) -> None:
         assert first == second
 
 
-@pytest.mark.slow
 @pytest.mark.xdist_group("packages-rebuilt")
 @pytest.mark.needs("lintian")
 def test_lintian_finds_no_error(rebuilt: Path) -> None:

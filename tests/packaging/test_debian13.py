@@ -32,7 +32,7 @@ from tests.support.quick_start import (
 )
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("debian13"),
     pytest.mark.needs("root", "ip", "nsenter", "unshare"),
     pytest.mark.timeout(900),
 ]

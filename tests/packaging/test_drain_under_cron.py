@@ -16,7 +16,6 @@ from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "cron", "ip", "nsenter", "redis-check-rdb", "systemctl", "unshare"),
     pytest.mark.timeout(900),
 ]
@@ -150,6 +149,7 @@ def test_drain_waits_for_the_jobs_of_busybox(deb: Path) -> None:
         assert_drain_waits_for_cron_jobs(node, "systemd-run busybox crond -f")
 
 
+@pytest.mark.stage("debian13")
 @pytest.mark.parametrize("cron", ["cron", "cronie"])
 def test_drain_waits_on_debian13(debian13_root: Path, deb: Path, cron: str) -> None:
     """The cron's package and its unit have the same name."""

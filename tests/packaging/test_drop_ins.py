@@ -7,7 +7,6 @@ from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-drop-ins"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "ip"),
     pytest.mark.timeout(300),

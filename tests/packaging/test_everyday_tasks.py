@@ -17,7 +17,6 @@ from tests.support.polling import until
 from tests.support.quick_start import EXAMPLE_SERVER, LOCAL_SERVER
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-everyday"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "apprise"),
     pytest.mark.timeout(500),

@@ -12,6 +12,7 @@ from tests.packaging.installed import configure
 from tests.packaging.machine import Machine
 
 pytestmark = [
+    pytest.mark.stage("process"),
     pytest.mark.xdist_group("packages-hardening"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server"),
     pytest.mark.timeout(300),

@@ -11,7 +11,6 @@ from tests.packaging.machine import SHARED
 from tests.support.polling import always, until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs(
         "root", "ip", "nsenter", "unshare", "systemctl", "dpkg", "redis-server", "cron", "dbus-daemon"
     ),

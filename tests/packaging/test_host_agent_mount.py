@@ -13,7 +13,6 @@ from tests.packaging.machine import Machine
 from tests.support.pages import blocks
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-host-agent"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server"),
 ]

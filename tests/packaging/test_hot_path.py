@@ -9,7 +9,6 @@ from tests.packaging.installed import lead
 from tests.packaging.machine import SHARED, Machine
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-hot-path"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server"),
     pytest.mark.timeout(300),

@@ -19,7 +19,7 @@ from tests.packaging.source import (
 from tests.support.pages import blocks
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("process"),
     pytest.mark.xdist_group("packages-install-service"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "redis-check-rdb", "micromamba"),
     pytest.mark.timeout(900),

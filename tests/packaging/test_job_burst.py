@@ -9,8 +9,7 @@ from tests.packaging.machine import Machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.saturating,
+    pytest.mark.stage("load"),
     pytest.mark.xdist_group("packages-burst"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(400),

@@ -8,7 +8,6 @@ from tests.support.examples import example
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-scanner"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(400),

@@ -15,7 +15,6 @@ from tests.support.pages import GUIDE, blocks_of
 from tests.support.polling import always, until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "unshare", "systemctl", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(1500),
 ]

@@ -18,7 +18,6 @@ from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-job-run-ssh"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "cron", "ssh", "sshd", "sudo"),
     pytest.mark.timeout(400),

@@ -23,7 +23,7 @@ from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("debian13"),
     pytest.mark.needs("root", "busybox-crond", "gcc", "ip", "nsenter", "unshare"),
     pytest.mark.timeout(900),
 ]

@@ -7,7 +7,6 @@ from tests.packaging.machine import Machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-logged-streams"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "curl"),
     pytest.mark.timeout(300),

@@ -17,7 +17,6 @@ from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare"),
     pytest.mark.needs("cron", "ssh", "sshd", "sudo"),
     pytest.mark.timeout(1200),

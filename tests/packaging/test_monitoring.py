@@ -14,7 +14,6 @@ from tests.support.polling import until
 
 PLUGINS = "/usr/lib/nagios/plugins"
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare", "curl"),
     pytest.mark.needs("nrpe", "/usr/lib/nagios/plugins/check_nrpe", "/usr/lib/nagios/plugins/check_http"),
     pytest.mark.timeout(300),

@@ -19,7 +19,6 @@ from tests.support.polling import always, until
 from tests.support.requirements import skip_for
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-needrestart"),
     pytest.mark.needs("root", "ip", "nsenter", "systemctl", "dpkg", "redis-server", "cron", "perl"),
     pytest.mark.timeout(600),

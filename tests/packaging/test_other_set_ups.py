@@ -29,7 +29,6 @@ from tests.support.quick_start import (
 )
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs(
         "root", "apprise", "cron", "ip", "nsenter", "openssl", "redis-check-rdb", "script", "systemctl"
     ),

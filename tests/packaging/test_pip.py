@@ -34,7 +34,6 @@ from tests.support.pages import blocks, blocks_of
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs(
         "root", "systemctl", "unshare", "nsenter", "ip", "redis-server", "cron", "git", "micromamba"
     ),

@@ -15,7 +15,6 @@ from tests.support.kernel import needs_exit_codes
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "cron", "ip", "nsenter", "redis-check-rdb", "script", "systemctl", "unshare"),
     pytest.mark.timeout(1200),
 ]

@@ -14,7 +14,6 @@ from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare"),
     pytest.mark.needs("cron", "ssh", "sshd", "sudo"),
     pytest.mark.timeout(1200),

@@ -18,7 +18,6 @@ from tests.support.polling import until
 from tests.support.quick_start import INSTALL_PACKAGE
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "cron", "git", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl"),
     pytest.mark.timeout(1500),
 ]

@@ -11,7 +11,6 @@ from tests.packaging.installed import installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED, machine
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "rpm", "systemctl", "unshare", "nsenter", "redis-server"),
     pytest.mark.timeout(300),
 ]

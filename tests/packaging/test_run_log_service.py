@@ -13,7 +13,6 @@ from tests.packaging.ssh_cluster import RUN_TIMEOUT_S, leader_and_follower
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.xdist_group("packages-run-log"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "ip", "cron", "curl", "sshd"),
     pytest.mark.timeout(400),

@@ -10,7 +10,7 @@ from tests.packaging.machine import Machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("process"),
     pytest.mark.xdist_group("packages-scanner"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "curl"),
     pytest.mark.timeout(400),

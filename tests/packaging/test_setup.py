@@ -15,7 +15,6 @@ from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare"),
     pytest.mark.timeout(300),
 ]

@@ -11,7 +11,6 @@ from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare"),
     pytest.mark.timeout(400),
 ]

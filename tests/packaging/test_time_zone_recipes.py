@@ -20,7 +20,6 @@ from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron", "gcc"),
     pytest.mark.timeout(900),
 ]

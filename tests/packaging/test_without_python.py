@@ -20,7 +20,7 @@ from tests.support.kernel import PLAIN_SUCCESS
 from tests.support.quick_start import GUARD_WITH_IS_LEADER, INSTALL_PACKAGE, JOIN, PRINT_TOKEN, SET_UP, TOP
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.stage("debian13"),
     pytest.mark.needs("root", "ip", "nsenter", "unshare", "openssl"),
     pytest.mark.timeout(900),
 ]

@@ -92,7 +92,7 @@ TICKS_MUST_HAPPEN = (
     "a lost start is written again",
     "a hand-over waits for a claim",
 )
-"""The counters that must be nonzero after the seeds that `make seeds-test` runs."""
+"""The counters that must be nonzero after the seeds that the stage `seeds` runs."""
 
 JOB_ONLY_EVENT_PREFIXES = (
     *(f"fault: {fault}" for fault in JOB_FAULTS),

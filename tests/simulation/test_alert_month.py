@@ -15,7 +15,9 @@ from leader.model.schedule import TimeZone
 from leader.problems.kinds import FAILURE_KINDS
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 
-SLOW = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.stage("simulation")
+
+LONG_TIMEOUT = pytest.mark.timeout(900)
 CRONTAB = CronEntry("app-0", 2), CronEntry("poll", 5), CronEntry("sync", 3), CronEntry("night", daily_at=150)
 
 
@@ -134,14 +136,18 @@ class AlertMonth:
 @pytest.mark.parametrize("faults", [False, True])
 @pytest.mark.parametrize(
     ("seed", "days"),
-    [(1, 0.3), pytest.param(1, 30, marks=SLOW), pytest.param(2, 30, marks=[*SLOW, pytest.mark.variant])],
+    [
+        (1, 0.3),
+        pytest.param(1, 30, marks=LONG_TIMEOUT),
+        pytest.param(2, 30, marks=[pytest.mark.stage("variants"), LONG_TIMEOUT]),
+    ],
 )
 def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> None:
     """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""
     AlertMonth(seed, days).simulate(faults=faults)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize(
     ("target", "name", "mutant", "faults"),
     [

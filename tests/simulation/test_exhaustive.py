@@ -14,6 +14,8 @@ from tests.simulation.exhaustive import StateSearch
 from tests.simulation.small_state import FaultBudget
 from tests.simulation.small_world import begin_led
 
+pytestmark = pytest.mark.stage("model")
+
 MAX_STATES = 1500
 
 
@@ -78,6 +80,7 @@ MUTANTS: dict[str, tuple[object, str, object, FaultBudget]] = {
 }
 
 
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("name", MUTANTS)
 def test_search_finds_two_leaders_in_each_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """This shows that the search can fail."""

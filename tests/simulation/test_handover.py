@@ -7,6 +7,8 @@ import pytest
 from tests.simulation import handover_checks
 from tests.simulation.loader import ROOT, load
 
+pytestmark = pytest.mark.stage("simulation")
+
 HANDOVER = "leader/model/handover.py"
 DRAINS = "leader/election/rules/drains.py"
 ELECTOR = "leader/election/rules/elector.py"
@@ -42,11 +44,13 @@ def test_handover_check_passes_on_the_real_code(check: str) -> None:
     getattr(handover_checks, check)()
 
 
+@pytest.mark.stage("virtual")
 def test_every_mutant_still_matches_the_source() -> None:
     """A stale mutant is noticed without the slow tests."""
     assert [m.old for m in MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1] == []
 
 
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.old.strip())
 def test_handover_check_fails_on_its_mutant(mutant: HandoverMutant) -> None:
     """A crash does not count."""

@@ -1,10 +1,14 @@
 """A hundred candidates, five instances: elections settle within a bounded number of round trips."""
 
+import pytest
+
 from leader.base.durations import MILLISECOND_NS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
+
+pytestmark = pytest.mark.stage("simulation")
 
 CANDIDATES = 100
 ONE_WAY_NS = 2 * MILLISECOND_NS

@@ -1,5 +1,7 @@
 """The model of a server's run store: how it dates a claim, and which state it keeps."""
 
+import pytest
+
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
 from leader.jobs.claims.runs import (
     ClaimScheduledRun,
@@ -9,6 +11,8 @@ from leader.jobs.claims.runs import (
 )
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.jobs_instance import ModelRunStore
+
+pytestmark = pytest.mark.stage("simulation")
 
 PROCESS, NOW_MS, GAP_MS = "one:1", 1_790_000_000_000, 45_000
 HOLDER = LeaseHolder("A", "a1", 7)

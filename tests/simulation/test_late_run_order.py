@@ -2,9 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
 from leader.model.job_status import LateRunOutcome
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, Machine
 from tests.simulation.deploy_scenarios import Scenario
+
+pytestmark = pytest.mark.stage("simulation")
 
 DUMP, UPLOAD = CrontabEntry("dump", 1, duration_s=40), CrontabEntry("upload", 3)
 

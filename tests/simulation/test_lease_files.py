@@ -17,7 +17,7 @@ from tests.simulation.seeds import settle
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.trials import ENOUGH_SEEDS, SEEDS_TIMEOUT_S
 
-pytestmark = pytest.mark.needs("dash")
+pytestmark = [pytest.mark.stage("simulation"), pytest.mark.needs("dash")]
 
 SEED_DIVISOR = 20
 """Divides the configured number of seeds, because this test runs a real shell."""
@@ -123,6 +123,7 @@ MUTANTS: dict[str, Callable[[int], object]] = {
 """Each bug in the agent or the script, and a function that runs a seed with it."""
 
 
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_checker_detects_each_agent_and_script_mutant(mutant: str) -> None:
     """Each mutant gives a false "yes" within a few seeds, which shows that the test above can fail."""

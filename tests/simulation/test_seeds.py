@@ -13,7 +13,7 @@ from tests.simulation.soak import print_line
 from tests.simulation.summary import SeedSummary
 from tests.simulation.trials import ENOUGH_SEEDS, SEEDS_TIMEOUT_S
 
-pytestmark = pytest.mark.timeout(SEEDS_TIMEOUT_S)
+pytestmark = [pytest.mark.stage("simulation"), pytest.mark.timeout(SEEDS_TIMEOUT_S)]
 
 SHOWN_BROKEN, SHOWN_LINES = 3, 200
 
@@ -35,6 +35,7 @@ def check_seeds(seeds: int, figures: Callable[[str], None]) -> Callable[..., Non
     return check
 
 
+@pytest.mark.stage("everyday")
 def test_invariants_hold_for_leases(check_seeds: Callable[..., None]) -> None:
     """There is at most one leader, terms increase, and a leader is elected soon after the faults."""
     check_seeds("leases", MUST_HAPPEN)
@@ -59,6 +60,7 @@ def test_invariants_hold_during_quorum_changes(check_seeds: Callable[..., None])
     check_seeds("changes", must_happen, seed_divisor=5)
 
 
+@pytest.mark.stage("everyday")
 def test_ticks_start_once_or_are_reported(check_seeds: Callable[..., None]) -> None:
     """Every node has a crontab. Every fault, verdict and decision must occur at least once."""
     must_happen = (

@@ -10,6 +10,8 @@ from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 
+pytestmark = pytest.mark.stage("simulation")
+
 ELECTIONS = tuple(f"e{number}" for number in range(40))
 BEAT_LEASES = 1 / 3
 

@@ -54,3 +54,9 @@ def servers_here() -> list[str]:
 
 PROGRAMS = [pytest.param(name) for name in (TABLE if IN_CI else {}) | installed_servers()]
 """Test parameters, one per server."""
+
+
+def marked_programs(*, redis: pytest.MarkDecorator) -> list:
+    """Return `PROGRAMS` with a marker on each version of Redis, and none on Valkey."""
+    names = (program.values[0] for program in PROGRAMS)
+    return [pytest.param(name, marks=redis if name.startswith("redis") else ()) for name in names]

@@ -16,6 +16,7 @@ RUN_TIMEOUT_S = 120
 """A run with xdist starts two interpreters in turn, and each imports pytest and most of the project."""
 
 pytestmark = [
+    pytest.mark.stage("process"),
     pytest.mark.xdist_group("conftest"),  # the tests share cached pytest runs
     pytest.mark.timeout(RUN_TIMEOUT_S + 10),
 ]

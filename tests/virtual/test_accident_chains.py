@@ -31,7 +31,9 @@ def cases():
     for name, row in CHAIN_ROWS.items():
         for timing in row.timings:
             case = f"{name}:{timing}"
-            yield pytest.param(row, timing, id=case, marks=[pytest.mark.slow] * (case not in QUICK_CASES))
+            yield pytest.param(
+                row, timing, id=case, marks=[pytest.mark.stage("accident")] * (case not in QUICK_CASES)
+            )
 
 
 @pytest.mark.parametrize(("row", "timing"), list(cases()))
@@ -158,7 +160,7 @@ MUTANTS = {
 """A rule, an accident, and a bug that breaks the rule in that accident."""
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("name", MUTANTS)
 def test_chain_checker_detects_a_mutant(cluster, name):
     """No exception covers it up."""
@@ -170,7 +172,7 @@ def test_chain_checker_detects_a_mutant(cluster, name):
     assert rule in {finding.kind for finding in checker.findings(row.cancelled)}
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 def test_earlier_silence_does_not_excuse_a_mutant_that_repeats_a_run_too_soon(cluster):
     """The node is silent for 130 s before the dump begins, and for only 100 s while it runs."""
     _, _, *mutant = MUTANTS["rerun_does_not_wait_for_a_silent_node"]
@@ -251,7 +253,7 @@ REPORT_MUTANTS = {
 """A rule of `checker.py` with words of its violation, an accident, and a bug that causes that violation."""
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("name", REPORT_MUTANTS)
 def test_chain_report_checker_detects_a_mutant(cluster, name):
     """The jobs run as they should, and only what is reported about them is wrong."""

@@ -41,7 +41,7 @@ MUTANTS = {
 """The broken rules, words of a violation, an accident, and the bug."""
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("name", MUTANTS)
 def test_mutant_breaks_exactly_the_expected_rules(cluster, name):
     """No other rule would detect it."""
@@ -60,7 +60,7 @@ EXIT_CODE_1_IS_IGNORED = (
 )
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 def test_later_alarm_does_not_excuse_a_mutant_that_hides_a_failure(cluster):
     """The job fails at 01:56, succeeds three times, and fails again with another exit code."""
     cluster.start(CRONTAB, ["web1"])
@@ -85,7 +85,7 @@ SERVICE_MUTANTS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("name", SERVICE_MUTANTS)
 def test_service_failure_does_not_excuse_a_mutant_with_a_false_alarm(cluster, name):
     """The service really fails on the leader, and then runs on the next one."""

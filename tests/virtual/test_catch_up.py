@@ -56,6 +56,7 @@ def test_run_waits_for_the_last_machine_after_a_power_cut(cluster):
     assert_one_late_start(cluster, by="03:05:30")
 
 
+@pytest.mark.stage("everyday", feature="catch_up")
 def test_run_starts_late_after_all_machines_were_replaced(cluster):
     """The servers are on other machines and stay up, so no old node is needed."""
     cluster.start(daily("backup"), names=[], launcher=True)

@@ -54,7 +54,7 @@ def test_cron_that_keeps_an_old_table_causes_no_second_start(cluster):
     assert cluster.job("backup").minutes == ["02:00"]
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_old_table_causes_a_second_start_if_the_agent_trusts_its_scan(cluster):
     """So the story above depends on the rule."""
     with mutated(TRUSTS_THE_SCAN.file, TRUSTS_THE_SCAN.old, TRUSTS_THE_SCAN.new):
@@ -68,7 +68,7 @@ def on_april_4(time: str) -> str:
     return f"{(date(2026, 4, 4) - date(2026, 1, 14)).days * 24 + int(hours)}:{rest}"
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_runs_around_the_end_of_summer_time_start_once(cluster):
     """Cron is restarted between the runs, and therefore calls a line again in the repeated hour.
 
@@ -107,7 +107,7 @@ def test_runs_around_the_end_of_summer_time_start_once(cluster):
     assert start_counts(cluster, *times) == dict.fromkeys(times, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 @pytest.mark.parametrize("server_count", [6])
 def test_missed_runs_start_once_after_all_servers_are_replaced(cluster):
     """Before `leader quorum --set`, early starts late and backup is missed. During it, joint is missed."""

@@ -8,6 +8,7 @@ from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document
 from tests.virtual.alerting import RARE, expect_after, health, metrics, problem_kinds, run_job
 
 
+@pytest.mark.stage("everyday", feature="alerts")
 def test_server_that_is_down_for_five_minutes_is_alerted_and_resolved(cluster):
     """The other two keep the majority."""
     cluster.start(names=ONE_NODE)
@@ -63,7 +64,7 @@ def test_three_of_four_nodes_alert_a_lost_majority_with_the_failing_jobs(cluster
     assert (recovery.summary, len(recovery.text.splitlines())) == ("test: resolved: jobs run again", 3)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_leader_without_alert_command_silences_nothing(cluster):
     """The follower sends its alerts, and reports the different settings."""
     cluster.start(names=ONE_NODE)

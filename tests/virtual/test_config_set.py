@@ -1,5 +1,7 @@
 """`leader config set` and `check` with running agents. tests/packaging covers ssh and systemd."""
 
+import pytest
+
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES, term_of
 
 
@@ -15,6 +17,7 @@ def elections(machine):
     return {view["election"] for view in machine.get("/v1/status")["elections"]}
 
 
+@pytest.mark.stage("everyday", feature="configuration changes")
 def test_election_is_added_and_removed_beside_the_default_one(cluster):
     """The file names no election at first. The default one keeps its term."""
     cluster.start(names=ONE_NODE)

@@ -28,6 +28,7 @@ def begin_long_job(machine):
     return guard
 
 
+@pytest.mark.stage("everyday", feature="step-down, pause and drain")
 def test_step_down_hands_over_to_the_requested_or_best_successor(cluster):
     """The output, the log and the history all show the hand-over."""
     a, _, c = start(cluster, "abc")
@@ -100,6 +101,7 @@ def test_drain_exits_1_if_the_agent_reloads_or_stops(cluster, number, state):
     assert f"this node's agent is {state}" in drain.output.splitlines()[-1]
 
 
+@pytest.mark.stage("everyday", feature="step-down, pause and drain")
 def test_pause_survives_a_crash_and_every_node_shows_its_reason(cluster):
     """The node is no candidate until it is resumed. Typographic spaces and joiners are kept."""
     reason = "disque\u00a0: 交換\u3000中 \u0645\u06cc\u200c\u0634\u0648\u062f"
@@ -151,6 +153,7 @@ def test_forget_is_refused_for_a_live_or_unknown_node_or_without_majority(cluste
     assert "a could not be removed from a majority of the Redis servers" in refusal(b, "leader forget a")
 
 
+@pytest.mark.stage("everyday", feature="forgotten, moved and copied nodes")
 def test_forget_works_while_a_server_is_down(cluster):
     """Every agent drops the node, although that server later returns with its entry."""
     a, b, c = start(cluster, "abc")

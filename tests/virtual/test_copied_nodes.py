@@ -40,6 +40,7 @@ def test_clone_is_not_chosen_on_a_patch_day(cluster):
     assert set(cluster.job("pay").nodes) <= {"a", "b"}
 
 
+@pytest.mark.stage("everyday", feature="forgotten, moved and copied nodes")
 def test_clone_is_not_chosen_in_a_quick_rolling_restart(cluster):
     """The other original has been running for less than a lease."""
     originals = start_with_clones(cluster, CLONES[:1], crontab="")
@@ -123,7 +124,7 @@ def test_copy_of_an_observer_stays_one(cluster):
     assert leaders(cluster) == []
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_copy_keeps_its_low_priority_until_its_source_has_been_gone_for_an_hour(cluster):
     """The hour counts from the source's last heartbeat."""
     (a,) = start_on_external_servers(cluster, "a", crontab="")
@@ -136,7 +137,7 @@ def test_copy_keeps_its_low_priority_until_its_source_has_been_gone_for_an_hour(
     assert copy.get("/v1/elections/default")["priority"] == 100
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_copies_of_an_old_image_do_not_hand_over_when_the_first_becomes_ordinary(cluster):
     """That would stop their services after each deploy."""
     (a,) = start_on_external_servers(cluster, "a", crontab="")

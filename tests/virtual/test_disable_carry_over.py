@@ -46,6 +46,7 @@ def test_edited_job_stays_disabled_until_the_same_time(cluster, crontab):
     assert (runs(cluster), cluster.alerts.received) == (["01:59 releases/2"], [])
 
 
+@pytest.mark.stage("everyday", feature="disabled jobs")
 def test_call_before_the_scan_of_an_edit_waits_for_it(cluster):
     """Cron runs the new line a second after the edit."""
     cluster.start(ONCE.format(1), TWO_NODES)

@@ -3,6 +3,8 @@
 import json
 from dataclasses import replace
 
+import pytest
+
 from tests.virtual.agent_views import TWO_NODES, findings
 
 
@@ -15,6 +17,7 @@ def move_to_cluster_typo(machine):
     assert machine.leads()
 
 
+@pytest.mark.stage("everyday", feature="doctor and verdict")
 def test_healthy_cluster_has_no_findings_and_lists_the_checks(cluster):
     """Two agents run on three servers."""
     cluster.start(names=TWO_NODES)
@@ -26,6 +29,7 @@ def test_healthy_cluster_has_no_findings_and_lists_the_checks(cluster):
     assert "spare leader" in safeguards
 
 
+@pytest.mark.stage("everyday", feature="cluster_name_check")
 def test_cluster_name_typo_is_reported_by_log_status_and_doctor(cluster):
     """The stray node leads a cluster of its own. The two correct nodes report nothing."""
     cluster.start()

@@ -12,6 +12,7 @@ from tests.virtual.service_helpers import MINUTELY, begin_long_job, start, state
 with_both_commands = pytest.mark.parametrize("command", ["leader pause --drain", "leader step-down --drain"])
 
 
+@pytest.mark.stage("everyday", feature="step-down, pause and drain")
 def test_drain_stops_the_service_after_the_jobs_and_leads_until_it_has_stopped(cluster):
     """A job that begins meanwhile is awaited after the pause."""
     cluster.job("report").duration_s = 45

@@ -17,6 +17,7 @@ def drift_findings(machine) -> list[tuple[str, str]]:
     return [(each["severity"], each["what"]) for each in findings if each["code"] == "safeguard-weakened"]
 
 
+@pytest.mark.stage("everyday", feature="inventory")
 def test_doctor_warns_of_differing_crontabs_while_health_still_waits(cluster):
     """The finding ends as soon as the deploy is complete."""
     cluster.start(RARE, TWO_NODES)

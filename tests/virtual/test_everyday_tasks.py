@@ -2,6 +2,8 @@
 
 import tomllib
 
+import pytest
+
 from tests.support.pages import blocks
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 
@@ -39,6 +41,7 @@ def test_slow_run_raises_an_alert_and_continues(cluster):
     assert not backup.finished
 
 
+@pytest.mark.stage("everyday", feature="priorities")
 def test_preferred_node_takes_over_and_returns_after_a_pause(cluster):
     """The priority alone moves nothing."""
     (block,) = blocks("sh", "Preferring one node")

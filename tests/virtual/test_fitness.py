@@ -12,6 +12,7 @@ def shell_check(script) -> str:
     return f"[fitness]\ncommand = {json.dumps(['/bin/sh', '-c', script])}"
 
 
+@pytest.mark.stage("everyday", feature="health checks")
 def test_unhealthy_leader_hands_over_and_can_lead_again_after_its_recovery(cluster, tmp_path):
     """All nodes show the command's last output line, and each change is logged once."""
     script = f'echo "$LEADER_NODE is ill" >&2; ! test -e {tmp_path}/$LEADER_NODE'

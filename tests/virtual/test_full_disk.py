@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from tests.virtual.origin_helpers import CRONTAB, leaders, start_on_external_servers, starts_within
 from tests.virtual.service_helpers import count_terms
 
@@ -63,6 +65,7 @@ def test_full_disk_is_reported_without_any_crontab(cluster):
     assert [problem.partition(":")[0] for problem in b.problems()] == ["the disk of a is full"]
 
 
+@pytest.mark.stage("everyday", feature="step-down, pause and drain")
 def test_pause_on_a_full_disk_lasts_until_a_restart_and_says_so(cluster):
     """The operator wants to work on that disk."""
     start_on_external_servers(cluster, "a", "b", crontab="")

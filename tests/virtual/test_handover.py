@@ -54,7 +54,9 @@ def test_command_waits_for_the_due_line(cluster, command):
 
 
 @pytest.mark.parametrize(
-    "crontab", [ASKING_CRONTAB, pytest.param(CRONTAB, marks=pytest.mark.slow)], ids=["asks", "claims"]
+    "crontab",
+    [ASKING_CRONTAB, pytest.param(CRONTAB, marks=pytest.mark.stage("accident"))],
+    ids=["asks", "claims"],
 )
 @pytest.mark.parametrize("skew_s", [-1.9, 1.9])
 @pytest.mark.parametrize("time", ["02:01:56", "02:01:59.5", "02:02:00", "02:02:01.5", "02:02:10"])
@@ -127,6 +129,7 @@ def test_cancelled_pause_changes_nothing(cluster):
     assert a.leads()
 
 
+@pytest.mark.stage("everyday", feature="cron_failover")
 def test_stop_waits_for_the_due_line(cluster):
     """The successor finds the run taken."""
     a, b = start(cluster)
@@ -299,7 +302,7 @@ def test_every_mutant_still_matches_the_source():
     assert stale_mutants(MUTANTS) == []
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @for_each_mutant(MUTANTS)
 def test_story_kills_its_mutant(cluster, story, mutant):
     """The stories above would notice each of these bugs."""

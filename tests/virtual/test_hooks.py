@@ -37,6 +37,7 @@ def test_resumed_leadership_runs_no_hook_and_is_one_history_entry(cluster, hook_
     assert (events(hook_log), end_causes(leader)) == (["gained web1"], [""])
 
 
+@pytest.mark.stage("everyday", feature="hooks")
 def test_failed_resume_after_restart_runs_on_lost(cluster, hook_log):
     """The effects of `on_gained` must be undone, although the process that led is gone."""
     start_with_hooks(cluster, TWO_NODES, hook_log)

@@ -1,5 +1,7 @@
 """Agents scan their crontabs and share their inventories."""
 
+import pytest
+
 from leader.redis_client.keyspace import inventory_keys
 from tests.support.agents import CLUSTER
 from tests.support.schemas import check
@@ -17,6 +19,7 @@ def inventory_of(machine, seen_by) -> dict:
     return status | document["inventories"][status["inventory"]]
 
 
+@pytest.mark.stage("everyday", feature="inventory")
 def test_nodes_share_inventories_and_doctor_checks_them(cluster):
     """An edit in place reaches the other node, and commands never reach Redis."""
     a, b = start_ranked(cluster, {"a": LINE, "b": f"{LINE}@daily nobody leader is-leader && true\n"})

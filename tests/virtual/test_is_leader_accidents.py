@@ -6,7 +6,7 @@ www-data's in /etc/cron.d, or in a personal crontab.
 
 import pytest
 
-from tests.support.variants import VARIANT, variants
+from tests.stages import in_stage
 from tests.virtual.accidents.play import (
     TIMINGS,
     play_accidents,
@@ -58,8 +58,12 @@ def cases():
                 )
                 is_quick = target == accident.target and (name, kind) in QUICK_CASES
                 for timing in TIMINGS:
-                    usual_marks = [] if is_quick else [pytest.mark.slow]
-                    marks = usual_marks if is_usual and timing == accident.timing else VARIANT
+                    usual_marks = [] if is_quick else [pytest.mark.stage("accident")]
+                    marks = (
+                        usual_marks
+                        if is_usual and timing == accident.timing
+                        else pytest.mark.stage("variants")
+                    )
                     yield pytest.param(name, target, timing, kind, marks=marks)
 
 
@@ -70,10 +74,9 @@ def test_accident_breaks_no_promise(cluster, name, target, timing, kind):
     assert list(misleading_summaries(cluster.alerts.received)) == []
 
 
-@pytest.mark.parametrize(
-    "timing", [pytest.param("short", marks=pytest.mark.slow), pytest.param("long", marks=VARIANT)]
-)
-@pytest.mark.parametrize("kind", ["root", "personal", *variants(["www-data"])])
+@pytest.mark.stage("accident")
+@pytest.mark.parametrize("timing", ["short", *in_stage("variants", ["long"])])
+@pytest.mark.parametrize("kind", ["root", "personal", *in_stage("variants", ["www-data"])])
 @pytest.mark.parametrize("routine", ROUTINES)
 def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routine, kind, timing):
     """It begins just before the jobs are due, or while one is running."""
@@ -114,8 +117,8 @@ OFFSETS_S = (-12, -4, -2.5, -0.5, 0, 1.05, 2, 9, 11)
 """When the work begins, after the due time. Cron calls the lines a second into the minute."""
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("kind", ["www-data", *variants(["root", "personal"])])
+@pytest.mark.stage("accident")
+@pytest.mark.parametrize("kind", ["www-data", *in_stage("variants", ["root", "personal"])])
 @pytest.mark.parametrize("role", [Target.LEADER, Target.FOLLOWER])
 @pytest.mark.parametrize("work", PLANNED_WORK)
 def test_planned_work_around_the_due_second_costs_no_run_and_raises_no_warning(cluster, work, role, kind):
@@ -177,7 +180,7 @@ MUTANTS = [
 """A rule, an accident, and a bug that breaks the rule in that accident."""
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("row", MUTANTS, ids=lambda row: row[1])
 def test_checker_detects_a_mutant(cluster, row):
     """A rule that never fires would prove nothing."""

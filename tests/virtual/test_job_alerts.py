@@ -1,9 +1,12 @@
 """Alerts about jobs: each problem gets one alert and one recovery, after the documented delay."""
 
+import pytest
+
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.alerting import RARE, expect_after, health, metrics, problem_kinds, run_job
 
 
+@pytest.mark.stage("everyday", feature="alerts")
 def test_failing_job_gets_one_alert_and_one_recovery(cluster):
     """Both nodes call it, and it fails three times."""
     cluster.job("pay").exit_code = 3

@@ -11,6 +11,7 @@ from tests.virtual.job_helpers import KEEP_OUTPUT, UNDECIDED, job_status, recent
 MINUTELY = "* * * * * root leader once sync -- sync\n"
 
 
+@pytest.mark.stage("everyday", feature="job_history")
 def test_failure_is_read_and_cleared_on_a_follower(cluster):
     """Clearing does not hide the next failure."""
     cluster.start(MINUTELY, TWO_NODES, jobs=KEEP_OUTPUT)
@@ -41,6 +42,7 @@ def test_failure_is_read_and_cleared_on_a_follower(cluster):
     assert "a later run failed and left no output" in follower.output_of("leader job logs sync")
 
 
+@pytest.mark.stage("everyday", feature="disabled jobs")
 def test_disabled_job_is_skipped_until_it_is_enabled_or_its_time_is_over(cluster):
     """Manual runs remain possible."""
     cluster.start(MINUTELY, TWO_NODES)
@@ -100,6 +102,7 @@ def test_followers_record_a_skip_once_if_the_leader_gets_no_call(cluster):
         assert job_status(machine, "sync")["skipped_total"] == 1
 
 
+@pytest.mark.stage("everyday", feature="manual runs and stops")
 def test_manual_and_scheduled_runs_do_not_suppress_each_other(cluster):
     """All calls are within one gap. A manual success resolves a failure, and a follower refuses."""
     cluster.start(MINUTELY, TWO_NODES)
@@ -138,6 +141,7 @@ def test_overlap_policy_applies_to_manual_and_scheduled_runs(cluster, option):
     assert len(cluster.job("sync").starts) == 23
 
 
+@pytest.mark.stage("everyday", feature="manual runs and stops")
 def test_hanging_run_is_stopped_from_a_follower_without_alert_or_retry(cluster):
     """The next scheduled run starts."""
     cluster.start("*/2 * * * * root leader once sync --retries 2 -c sync\n", TWO_NODES)

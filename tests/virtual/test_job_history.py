@@ -161,6 +161,7 @@ def test_rerun_does_not_overlap_a_manual_run(cluster):
     assert len(cluster.job("sync").starts) == 2
 
 
+@pytest.mark.stage("everyday", feature="run_log")
 def test_trend_counts_more_runs_than_the_history_holds_and_survives_a_restart(cluster):
     """The route, the terminal and the page show the same totals."""
     cluster.start(names=ONE_NODE)

@@ -79,6 +79,7 @@ def is_in_redis(cluster, text: str) -> bool:
     return ":1" in replies
 
 
+@pytest.mark.stage("everyday", feature="page")
 def test_arguments_reach_neither_the_page_nor_an_alert_nor_redis(cluster):
     """Runs end, fail and are missed, so that every kind of line is named in a problem."""
     cluster.start(SECRET_LINES, TWO_NODES)

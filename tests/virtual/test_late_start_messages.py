@@ -36,7 +36,7 @@ def test_late_starts_follow_their_alarm_and_share_one_message_in_15_minutes(clus
     assert late_starts(alarm) + late_starts(news) == JOBS
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_failure_of_a_late_run_is_sent_at_once_with_the_waiting_news(cluster):
     """No later message calls that job resolved."""
     last = miss_all_runs(cluster)

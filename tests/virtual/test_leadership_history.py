@@ -5,6 +5,7 @@ import pytest
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES, end_causes, leaderships
 
 
+@pytest.mark.stage("everyday", feature="leadership_history")
 def test_history_distinguishes_stop_from_crash_and_survives_a_restart(cluster):
     """A stop is "released" and a crash is "expired". The gap is the time without a leader."""
     cluster.start(names=TWO_NODES)
@@ -45,6 +46,7 @@ def test_frozen_leader_reports_its_stall_to_all_nodes(cluster):
     assert "stalled for" in leader.output_of("leader history").partition("INCIDENT")[2]
 
 
+@pytest.mark.stage("everyday", feature="leadership_history")
 def test_follower_outage_ends_the_leadership_neither_really_nor_in_its_history(cluster):
     """The leadership is "unseen" during a partition, and "expired" only after the leader really dies."""
     cluster.start(names=TWO_NODES)

@@ -1,6 +1,10 @@
 """`/metrics` follows the cluster's state. `integration/test_metrics.py` checks the format."""
 
+import pytest
+
 from tests.virtual.agent_views import TWO_NODES, metric, metric_values, term_of
+
+pytestmark = pytest.mark.stage("everyday", feature="metrics")
 
 
 def test_metrics_show_role_term_and_quorum_and_a_server_outage(cluster):

@@ -120,6 +120,7 @@ def test_run_that_the_last_former_node_leaves_unstarted_is_reported_and_not_star
     assert (cluster.job("mail").minutes, cluster.job("pay").minutes) == ([], each_minute_from(56, 13))
 
 
+@pytest.mark.stage("everyday", feature="forgotten, moved and copied nodes")
 def test_crash_of_the_last_former_node_just_after_a_start_repeats_no_run(cluster):
     """Its last heartbeat was before the due time."""
     start_on_external_servers(cluster, "a", "b")
@@ -256,7 +257,7 @@ def test_rollback_of_a_finished_move_keeps_one_leader(cluster, is_simultaneous_r
     assert [len(names) for names in seen] == [1]
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_move_is_forgotten_after_an_hour_without_the_former_cluster(cluster):
     """Until then, the moved node hands over to one that returns."""
     a, b = start_on_external_servers(cluster, "a", "b", crontab="")

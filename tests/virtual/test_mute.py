@@ -1,5 +1,7 @@
 """`leader mute` holds alerts back, and loses none."""
 
+import pytest
+
 from leader.model.mutes import MAX_MUTE_MS, MAX_MUTED_JOBS
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document
 from tests.virtual.alerting import expect_after, health, run_job
@@ -10,6 +12,7 @@ def muted_jobs(machine) -> list[str]:
     return [mute["job"] for mute in document(machine, "annotations")["mutes"]]
 
 
+@pytest.mark.stage("everyday", feature="alerts")
 def test_mute_survives_a_power_cut_and_holds_alerts_until_it_is_ended(cluster):
     """The Redis servers lose their data."""
     cluster.start(names=ONE_NODE)

@@ -40,6 +40,7 @@ def test_namesakes_raise_one_alert_and_start_each_run_once(cluster):
     cluster.alerts.expect("resolved: only one agent has the name a now")
 
 
+@pytest.mark.stage("everyday", feature="forgotten, moved and copied nodes")
 @pytest.mark.parametrize("twin_start", ["01:55:52", "01:56:20"], ids=["before the run", "during the run"])
 def test_namesake_does_not_mark_a_healthy_run_as_interrupted(cluster, twin_start):
     """Nor would its drain wait for that run."""

@@ -26,6 +26,7 @@ def print_secret(cluster) -> str:
     return run_id
 
 
+@pytest.mark.stage("everyday", feature="run_log")
 def test_output_is_gone_everywhere_when_the_command_exits(cluster):
     """Another job's output, the job's runs and its later output stay, also after a restart."""
     cluster.start(jobs=LOGGING)
@@ -140,6 +141,7 @@ def turn_off_output(machine) -> None:
     machine.configure(replace(machine.settings, more=""))
 
 
+@pytest.mark.stage("everyday", feature="run_log")
 def test_turning_keep_output_off_erases_the_nodes_failures_everywhere(cluster):
     """The output of other nodes stays, even that of the same job. So does later output."""
     cluster.start(jobs=LOGGING)

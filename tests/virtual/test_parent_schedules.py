@@ -80,6 +80,7 @@ def test_run_at_the_old_time_counts_for_a_parent_that_was_moved_later(cluster, e
     assert outcome == (([], ["dependency"]) if exit_code else (["01:59"], []))
 
 
+@pytest.mark.stage("everyday", feature="chains")
 def test_child_waits_for_a_parent_that_was_just_moved_to_its_own_minute(cluster, monkeypatch):
     """The parent's call comes 5 s after the child's. Its success of 01:56 must not count meanwhile."""
 

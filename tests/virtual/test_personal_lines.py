@@ -94,7 +94,7 @@ def test_every_mutant_still_matches_the_source():
     assert stale_mutants(MUTANTS) == []
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @for_each_mutant(MUTANTS)
 def test_story_kills_its_mutant(cluster, story, mutant):
     """The stories above would notice each of these bugs."""

@@ -44,7 +44,15 @@ RESTARTS = {
 }
 
 
-@pytest.mark.parametrize("restart", RESTARTS)
+@pytest.mark.parametrize(
+    "restart",
+    [
+        "none",
+        "reload",
+        "restart",
+        pytest.param("crash", marks=pytest.mark.stage("everyday", feature="is-leader lines")),
+    ],
+)
 def test_run_is_shown_as_running_until_its_job_exits_also_across_an_agent_restart(cluster, restart):
     """The job fails."""
     cluster.job("invoices").exit_code = 3

@@ -50,6 +50,7 @@ def quorum_status(machine):
     return len(status["instances"]), status["tolerates"], status["lease_ms"]
 
 
+@pytest.mark.stage("everyday", feature="quorum changes")
 def test_quorum_grows_to_five_servers_and_replaces_a_dead_one(cluster):
     """`leader quorum` says when the next step may begin."""
     cluster.start(names=TWO_NODES)

@@ -31,6 +31,7 @@ def reboot(machine) -> None:
     machine.boot()
 
 
+@pytest.mark.stage("everyday", feature="retries and reruns")
 def test_next_leader_repeats_a_chain_after_two_minutes_of_silence(cluster):
     """A child that is due meanwhile waits for the rerun. An interrupted one needs the setting itself."""
     needs = "LEADER_NEEDS=dump"

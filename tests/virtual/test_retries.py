@@ -16,6 +16,7 @@ def begin_failing_job(machine, options="--retries 1 --retry-delay 1h"):
     return guard
 
 
+@pytest.mark.stage("everyday", feature="retries and reruns")
 def test_job_that_succeeds_on_its_third_attempt_is_one_run_despite_an_agent_crash(cluster):
     """The second attempt waits for the restarted agent, which resumes its term."""
     cluster.start(names=TWO_NODES)

@@ -60,6 +60,7 @@ def test_follower_lists_more_runs_than_the_history_holds(cluster):
     assert not inner_gaps(follower)
 
 
+@pytest.mark.stage("everyday", feature="run_log")
 def test_rows_show_attempts_stop_causes_skips_and_misses_once(cluster):
     """Each node calls each line, and may record the skip or miss itself."""
     cluster.start(
@@ -122,7 +123,15 @@ OUTAGES = {
 }
 
 
-@pytest.mark.parametrize("outage", OUTAGES)
+@pytest.mark.parametrize(
+    "outage",
+    [
+        pytest.param("killed", marks=pytest.mark.stage("everyday", feature="run_log")),
+        "cut off",
+        "frozen",
+        "disk full",
+    ],
+)
 def test_node_copies_the_runs_of_its_outage(cluster, outage):
     """That includes the result of a run whose start it has logged."""
     begin, end = OUTAGES[outage]

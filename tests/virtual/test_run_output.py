@@ -11,6 +11,7 @@ from tests.support.schemas import check
 from tests.virtual.output_steps import LOGGING, logs, run_job
 
 
+@pytest.mark.stage("everyday", feature="run_log")
 def test_follower_prints_the_output_of_any_run(cluster):
     """The first runs have left the history. Without options, it still prints the last failure."""
     cluster.start(jobs=LOGGING)

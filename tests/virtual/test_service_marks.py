@@ -10,7 +10,7 @@ from tests.virtual.service_helpers import break_services, count_terms, database_
 
 ONE, TWO = ("worker",), ("worker", "mailer")
 with_one_and_two_services = pytest.mark.parametrize(
-    "services", [ONE, pytest.param(TWO, marks=pytest.mark.slow)], ids="+".join
+    "services", [ONE, pytest.param(TWO, marks=pytest.mark.stage("accident"))], ids="+".join
 )
 
 
@@ -144,7 +144,7 @@ def test_forgiven_marks_cause_no_flapping(cluster, story, services):
     assert story(cluster, services) == HANDOVERS[story]
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 @pytest.mark.parametrize("story", MUTANTS)
 def test_flapping_story_detects_a_mutant(cluster, story):
     """Each mutant removes one limit on forgiven marks."""
@@ -152,7 +152,7 @@ def test_flapping_story_detects_a_mutant(cluster, story):
         assert story(cluster, ONE) > HANDOVERS[story]
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_two_services_that_each_work_on_one_node_stop_moving(cluster):
     """Each is stable wherever the other fails, so both marks are forgiven once."""
     first = start(cluster, services=TWO, names=TWO_NODES)

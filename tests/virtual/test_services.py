@@ -7,6 +7,7 @@ from tests.virtual.feature_faults import FeatureFaults
 from tests.virtual.service_helpers import MINUTELY, start, states
 
 
+@pytest.mark.stage("everyday", feature="service_failover")
 def test_service_that_fails_on_the_leader_moves_within_a_minute_and_sends_one_message(cluster):
     """No crontab is needed. The failure on the former leader is shown, but is no problem."""
     first, worker = start(cluster), cluster.daemon()
@@ -97,7 +98,7 @@ def test_service_on_two_of_three_nodes_moves_a_minute_after_it_stops_on_the_lead
     cluster.wait_for(lambda: cluster.daemon().node == other.name, within_s=45)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_service_on_one_follower_pulls_the_leadership_only_after_ten_minutes(cluster):
     """The time counts from its installation, however long the leader has led."""
     leader = start(cluster, services=())
@@ -236,7 +237,7 @@ def test_service_runs_and_has_one_copy_while_the_feature_is_down(cluster, monkey
     cluster.wait_for(lambda: worker.node not in ("", leader.name), within_s=90)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_hourly_retry_of_a_service_that_is_broken_everywhere_sends_nothing_new(cluster):
     """The followers' marks expire, so each is tried once more."""
     start(cluster, MINUTELY)

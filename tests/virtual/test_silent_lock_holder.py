@@ -16,6 +16,7 @@ def lose_server_data(cluster) -> None:
         server.start()
 
 
+@pytest.mark.stage("everyday", feature="locks")
 def test_lock_of_a_partitioned_node_is_free_only_when_its_command_has_ended(cluster):
     """The waiting run names the holder, although that shows as interrupted."""
     holder, backup, vacuum = start_backup(cluster, LOCK, duration_s=300)

@@ -80,6 +80,7 @@ def test_former_leader_that_returns_during_the_call_restores_its_start_first(clu
     assert (cluster.job("pay").nodes, recent(followers[0], "pay")) == ([leader.name], ["done"])
 
 
+@pytest.mark.stage("everyday", feature="a single Redis server")
 def test_call_just_after_the_failover_waits_too(cluster):
     """The former leader has not looked the name up again, and starts the run on the old primary."""
     leader, followers, _ = start(cluster)

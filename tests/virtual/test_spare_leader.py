@@ -72,7 +72,7 @@ def test_alert_outlasts_a_reboot_and_empty_servers_until_the_node_is_forgotten(c
     assert "setup --join" in spare_leader_reason(leader)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 @pytest.mark.parametrize("fault", ["kill", "freeze"])
 def test_killed_or_frozen_agent_alerts_and_is_shown_by_the_observer(cluster, fault):
     """The observer is no spare leader."""
@@ -84,7 +84,7 @@ def test_killed_or_frozen_agent_alerts_and_is_shown_by_the_observer(cluster, fau
     assert problem_kinds(leader) == problem_kinds(observer) == ["no-spare"]
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_machine_that_gets_its_address_after_the_agents_start_still_alerts(cluster):
     """The agent looks for its server again after five minutes."""
     cluster.start(names=TWO_NODES)
@@ -96,7 +96,7 @@ def test_machine_that_gets_its_address_after_the_agents_start_still_alerts(clust
     expect_after(cluster, 13.9, NO_SPARE)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_machine_that_is_down_raises_only_the_alert_of_its_server(cluster):
     """That alert says that no spare leader is left."""
     cluster.start(names=TWO_NODES)
@@ -105,7 +105,7 @@ def test_machine_that_is_down_raises_only_the_alert_of_its_server(cluster):
     cluster.alerts.expect("(no spare leader; 2 of 3 Redis servers left)")
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_stopped_observers_are_not_missed(cluster):
     """They were candidates at first."""
     cluster.start()
@@ -117,7 +117,7 @@ def test_stopped_observers_are_not_missed(cluster):
     assert "has no second candidate" in spare_leader_reason(leader)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 @pytest.mark.parametrize("retire", ["leader forget {}", "leader quorum --lease 8s --forget {}"])
 def test_retired_node_is_not_missed(cluster, retire):
     """Its agent was killed, and its Redis server stays."""
@@ -130,7 +130,7 @@ def test_retired_node_is_not_missed(cluster, retire):
     assert "has no second candidate" in spare_leader_reason(leader)
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_group_with_separate_servers_names_the_stopped_node_without_an_alert(cluster):
     """It has probably been scaled in."""
     start_with_separate_servers(cluster)
@@ -140,7 +140,7 @@ def test_group_with_separate_servers_names_the_stopped_node_without_an_alert(clu
     assert problem_kinds(leader) == []
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_death_of_the_last_spare_alerts_with_separate_servers(cluster, role):
     """The alert outlasts a restart of the survivor, and ends when the dead machine returns."""
@@ -156,7 +156,7 @@ def test_death_of_the_last_spare_alerts_with_separate_servers(cluster, role):
     expect_after(cluster, 1, "resolved: another node can take over")
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_replica_that_is_killed_while_it_stops_sends_no_alert(cluster):
     """A deploy of a single replica overlaps, and the platform's stop timeout ends the old one."""
     cluster.start(names=())
@@ -171,7 +171,7 @@ def test_replica_that_is_killed_while_it_stops_sends_no_alert(cluster):
     assert problem_kinds(new) == []
 
 
-@pytest.mark.slow
+@pytest.mark.stage("accident")
 def test_only_the_election_that_lost_its_spare_alerts(cluster):
     """The election `local` has only ever had one candidate."""
     cluster.start(names=["web1"], more="[elections.default]\n[elections.local]\n")

@@ -55,7 +55,7 @@ def wait_for_feature(cluster, feature, *, is_down) -> None:
 @pytest.mark.parametrize(
     "fault",
     [
-        pytest.param(fault, marks=() if fault in QUICK_FAULTS else pytest.mark.slow)
+        pytest.param(fault, marks=() if fault in QUICK_FAULTS else pytest.mark.stage("accident"))
         for fault in FAULTS
         if not fault.startswith("core.")
     ],
@@ -102,6 +102,7 @@ def test_follower_sends_the_alert_while_alerts_are_down_on_the_leader(faults, cl
     assert alert.sender == follower.name
 
 
+@pytest.mark.stage("everyday", feature="supervision")
 def test_commands_work_on_an_agent_whose_features_failed_to_start(faults, cluster):
     """The faults exist from the start of the process."""
     cluster.start(names=TWO_NODES)

@@ -3,6 +3,8 @@
 import re
 import signal
 
+import pytest
+
 import leader
 from leader.cli.problems import fetch_safeguards, wait_for_verdict
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
@@ -14,6 +16,7 @@ def page_without_links(node) -> str:
     return re.sub(r"</?a\b[^>]*>", "", node.request("/")[1])
 
 
+@pytest.mark.stage("everyday", feature="doctor and verdict")
 def test_all_commands_begin_with_a_failing_job_and_the_doctor_keeps_its_exit_code(cluster):
     """The doctor's exit code follows its own findings. A mute is shown, and hides nothing."""
     cluster.start(names=ONE_NODE)

@@ -8,6 +8,7 @@ from leader.alerts.messages import AlertMessage
 from leader.model.cluster_state import DeliveryFailure
 from leader.problems.problem_rules import find_problems
 from tests.simulation.alert_cluster import AlertCluster
+from tests.stages import in_stage
 from tests.unit.alerts.delivery_cluster import (
     CHECK_INTERVAL_S,
     MAX_DELAY_S,
@@ -38,7 +39,7 @@ def healthy_arrival_s() -> int:
     return arrived_s
 
 
-@pytest.mark.parametrize("phase_s", [7, *(pytest.param(each, marks=pytest.mark.slow) for each in (0, 1, 14))])
+@pytest.mark.parametrize("phase_s", [7, *in_stage("simulation", [0, 1, 14])])
 @pytest.mark.parametrize(
     "commands",
     [

@@ -11,6 +11,8 @@ from tests.unit.api.fakes import MUST_END, FakeSource, thread
 from tests.unit.api.forking_programs import CHILD_STAYS, program
 from tests.unit.api.lease_clock import long_lease_source
 
+pytestmark = pytest.mark.stage("process")  # starts Python again and again
+
 ONCE, LEAD = 'once("export")', "run_while_leader()"
 OBSERVATION_S = 0.2
 CHILD_EXITS = """

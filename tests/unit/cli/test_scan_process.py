@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.stage("process")  # starts Python again and again
+
 REQUEST = {
     "socket": "/run/leader/leader.sock",
     "elections": [],

@@ -17,6 +17,8 @@ from tests.unit.display.job_examples import FAILED, JOBS, LINE, SCHEDULED, UNNAM
 from tests.unit.display.top_jobs import LEADING, LOGGED, OLD, agent_with
 from tests.unit.problems.safeguard_examples import healthy_state, report_of
 
+pytestmark = pytest.mark.stage("virtual")  # needs several seconds of CPU
+
 MANY = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=f"job-{number:04}") for number in range(2000)))
 
 

@@ -229,6 +229,7 @@ def test_any_crontab_text_gives_complete_findings_without_crash(text: str, name:
         assert all((finding.code.startswith("crontab-"), finding.what, finding.why, finding.remedy))
 
 
+@pytest.mark.stage("virtual")  # needs several seconds of CPU
 @pytest.mark.parametrize(
     "piece",
     [

@@ -49,7 +49,7 @@ def test_drain_request_that_arrives_with_the_greeting_stops_the_command(
         assert process.wait(WAIT_TIMEOUT_S) == 75
 
 
-@pytest.mark.timing
+@pytest.mark.stage("timing")
 def test_exit_during_a_slow_reconnect_is_not_reported_as_a_kill(agent: ThreadedAgent, path: Path) -> None:
     """The attempt lasts until the end of the grace period."""
     with daemon_copies() as copies:

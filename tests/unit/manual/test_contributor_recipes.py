@@ -8,8 +8,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.node import PROJECT
 from tests.support.sources import copy_source
+
+pytestmark = pytest.mark.stage("process")  # starts Python again and again
 
 GUARD = """
 import os, sys

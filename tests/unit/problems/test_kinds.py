@@ -60,6 +60,7 @@ def play(kind):
     return sent, [] if quotes_message or cluster.messages[0][1].alert.problem.job else cluster.summaries
 
 
+@pytest.mark.stage("virtual")  # needs several seconds of CPU
 @pytest.mark.parametrize("kind", sorted(ALERTED_KINDS))
 def test_rewording_changes_no_notification(kind, monkeypatch):
     """The summaries stay the same too, unless they quote the message."""

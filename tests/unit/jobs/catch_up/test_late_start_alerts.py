@@ -160,6 +160,7 @@ def test_notification_has_the_forecast_at_the_time_of_its_delivery(cluster: Aler
     assert cluster.summaries[-1] == "prod: night missed a run and will start late"
 
 
+@pytest.mark.stage("virtual")  # needs several seconds of CPU
 def test_miss_waits_for_its_late_start_although_yesterdays_alert_is_open(cluster: AlertCluster) -> None:
     """Otherwise the reminder would report it at once."""
     set_forecast(cluster, LateRunOutcome.STAYS_MISSED, "its max delay of 1h has passed")

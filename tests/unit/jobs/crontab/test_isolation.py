@@ -20,6 +20,8 @@ from leader.model.schedule import UTC
 from tests.support.inventories import CrontabTree
 from tests.unit.jobs.crontab.crontab_tree import HOST, SPOOL
 
+pytestmark = pytest.mark.stage("process")  # starts Python again and again
+
 GUEST, PERMITTED, ROOT = (f"{SPOOL}/{user}" for user in ("nobody", "daemon", "root"))
 LATER = f"{SPOOL}/sys"
 """A permitted user's crontab that is read after the others."""

@@ -99,7 +99,7 @@ async def test_owners_stop_reaches_its_guard_and_no_other_with_the_same_run_id()
 UNSENT_STOP = "leader/jobs/history/run_control.py", "self._send((key, run.nonce), STOP_EVENT)", "pass"
 
 
-@pytest.mark.slow
+@pytest.mark.stage("mutants")
 async def test_owners_stop_check_detects_a_mutant_that_tells_no_guard():
     """The mutant still accepts the request."""
     with mutated(*UNSENT_STOP):

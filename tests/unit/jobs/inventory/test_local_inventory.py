@@ -16,6 +16,8 @@ from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
 
+pytestmark = pytest.mark.stage("process")  # starts Python again and again
+
 
 @pytest.fixture
 def inventory(tmp_path, monkeypatch):

@@ -106,6 +106,7 @@ def test_summer_time_is_followed_years_after_the_start(monkeypatch):
         assert call(timetable, now_ms) == ["daily"]
 
 
+@pytest.mark.stage("virtual")  # needs several seconds of CPU
 def test_calls_around_summer_time_agree_with_the_zone_database(seeds):
     """A fixed time runs once, when the local clock first reaches or passes it. A wildcard follows it."""
     for seed in range(5 * seeds):
