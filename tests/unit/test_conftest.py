@@ -1,6 +1,7 @@
-"""The output, environment and signal handling of `tests/conftest.py`, tested in separate pytest runs."""
+"""The output, environment, signals and stages of `tests/conftest.py`, tested in separate pytest runs."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -57,6 +58,23 @@ def test_many(number, figures): figures(f"counted {number} faults")
 ONE_WITH_FIGURES = 'def test_one(figures): figures("counted 7 faults")\n'
 SKIPS_ALL = "import pytest\npytest.importorskip('no_such_module_anywhere')\n"
 FAILS = "def test_bad(): assert 1 == 2\n"
+# The markers have single quotes, or they would count as markers of this file.
+STAGED = """
+import pytest
+pytestmark = pytest.mark.stage('timing')
+def test_file(): pass
+@pytest.mark.stage('process')
+@pytest.mark.parametrize('case', ['function', pytest.param('case', marks=pytest.mark.stage('load'))])
+def test_marked(case): pass
+""".replace("'", '"')
+INVALID_MARKERS = {
+    "@pytest.mark.stage('proces')": "unknown stage 'proces'",
+    "@pytest.mark.stage('seeds')": "unknown stage 'seeds'",
+    "@pytest.mark.stage(str('load'))": "its own file must have that marker",
+    "@pytest.mark.slow": "give it a slow stage instead",
+    "@pytest.mark.parametrize('a', in_stage('load', [1]))\n"
+    "@pytest.mark.parametrize('b', in_stage('cron', [1]))": "are in several stages",
+}
 XDIST = ("-n", "1")
 WORKERS = pytest.mark.parametrize("options", [(), XDIST], ids=["one process", "xdist"])
 
@@ -73,10 +91,11 @@ def run_pytest(sources: dict[str, str], *options: str, ci: bool, prefix: tuple[s
         folder = Path(directory)
         shutil.copy(CONFTEST, folder)
         for name, source in sources.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(source)
         # Hypothesis's plugin would scan every imported module of the project for constants.
         (folder / "pytest.ini").write_text(
-            "[pytest]\nmarkers = needs(*things): x\nconsole_output_style = classic\n"
+            "[pytest]\nmarkers = needs(*things): x\n stage: x\n slow: x\nconsole_output_style = classic\n"
             f"pythonpath = {PROJECT}\naddopts = -p no:valkey -p no:hypothesispytest --no-header\n"
         )
         # With the default, this run would delete the large temporary directories of earlier test runs.
@@ -169,3 +188,46 @@ def test_failed_test_is_named_before_the_run_ends() -> None:
 def test_child_processes_receive_signals_that_pytest_ignores(options: tuple[str, ...]) -> None:
     """A script starts the tests with nohup, or in the background. The run includes the tests of `SIGNALS`."""
     assert "200 passed" in passing_run(options).stdout.splitlines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (["--stage=process"], {"test_good", "test_marked[function]"}),
+        (["--stage=timing"], {"test_file"}),
+        (["--stage=load", "-m", "not slow"], {"test_marked[case]"}),
+        (["--stage=seeds"], {"test_seeds"}),
+        (["-m", "not slow"], {"test_good", "test_file", "test_marked[function]", "test_seeds"}),
+    ],
+    ids=["folder and function", "file", "case", "seeds", "no stage"],
+)
+def test_most_specific_marker_decides_the_stage(options: list[str], expected: set[str]) -> None:
+    """`-m "not slow"` is the project's default."""
+    sources = {
+        "tests/e2e/test_plain.py": GOOD,
+        "tests/e2e/test_staged.py": STAGED,
+        "tests/unit/test_seeded.py": "def test_seeds(seeds): pass\n",
+    }
+    run = run_pytest(sources, "-v", *options, ci=False)
+    assert set(re.findall(r"::(\S+) PASSED", run.stdout)) == expected
+
+
+def test_stage_does_not_import_the_files_of_other_stages() -> None:
+    """That would take most of a small stage's time."""
+    sources = {"tests/unit/test_good.py": GOOD, "tests/unit/test_staged.py": f"{STAGED}raise ImportError\n"}
+    assert run_pytest(sources, "--stage=everyday", ci=False).returncode == 0
+
+
+def test_invalid_stage_is_an_error_of_its_file() -> None:
+    """A file whose only stage is misspelled must not drop out of all stages."""
+    header = "import pytest\nfrom tests.stages import in_stage\n"
+    sources = {
+        f"tests/unit/test_{number}.py": f"{header}{markers}\ndef test_it(a, b): pass\n".replace("'", '"')
+        for number, markers in enumerate(INVALID_MARKERS)
+    }
+    sources["tests/e2e/test_misspelled.py"] = STAGED.replace("timing", "timming")
+    sources["tests/new/test_without_default.py"] = GOOD
+    run = run_pytest(sources, "--stage=everyday", ci=False)
+    expected = [*INVALID_MARKERS.values(), "unknown stage 'timming'", "tests/new has no default stage"]
+    assert [message for message in expected if message not in run.stdout] == []
+    assert run.returncode != 0
