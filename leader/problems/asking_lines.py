@@ -49,5 +49,5 @@ OTHER_VERSION = AskAdvice("its node has another version of leader", "finish the 
 
 
 def ask_advice(reason: str) -> AskAdvice:
-    """Return the advice for a reason. An agent of 0.9 reports none, and a newer one may have others."""
+    """Return the advice for a reason. A newer agent may report one that is unknown here."""
     return ADVICE.get(reason, OTHER_VERSION)

@@ -144,7 +144,7 @@ async def test_node_with_outdated_records_writes_nothing(node, fault):
 
 @pytest.mark.parametrize("own", [None, replace(DISABLE, user="alice")], ids=["enabled", "disabled"])
 async def test_operators_own_change_of_the_new_name_stays(node, own):
-    """An agent of 0.9 changes only the name that it is given."""
+    """The new name had a disable of its own, which is no copy of the old one's."""
     await node.check()
     node.disable(NEW, own)
     node.deploy(NEW)

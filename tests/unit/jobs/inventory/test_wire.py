@@ -141,5 +141,5 @@ def test_command_with_an_undecodable_path_is_kept() -> None:
 
 @pytest.mark.parametrize("text", ["", "[1]", '{"files": {"a": ["id"]}}'])
 def test_malformed_text_is_rejected(text: str) -> None:
-    """The scanner of 0.9 sends no commands at all."""
+    """A scanner that is killed may send only a part of its reply."""
     assert (decode_versions(text), decode_commands(text)) == (None, ())

@@ -51,15 +51,13 @@ def test_line_keeps_its_first_date_until_the_cluster_loses_it(before, is_install
 @pytest.mark.parametrize(
     ("lines", "installed", "minute", "is_written"),
     [
-        pytest.param({"line": PRESENT}, ["line"], 59, False, id="unchanged"),
-        pytest.param({"line": PRESENT}, ["line"], 60, True, id="an hour old"),
-        pytest.param({"line": PRESENT}, ["line"], -60, True, id="an hour ahead"),
+        pytest.param({"line": PRESENT}, ["line"], 600, False, id="unchanged"),
         pytest.param({}, ["line"], 1, True, id="changed"),
         pytest.param({}, [], 60, False, id="empty"),
     ],
 )
-def test_history_is_written_after_a_change_and_hourly(lines, installed, minute, is_written):
-    """An agent of 0.9 discards one that is not refreshed."""
+def test_history_is_written_only_after_a_change(lines, installed, minute, is_written):
+    """An idle cluster writes nothing."""
     updated = update_line_history(LineHistory(lines, at(0)), dict.fromkeys(installed, 0), 0, at(minute))
     assert updated.updated_ms == at(minute if is_written else 0)
 
