@@ -20,8 +20,8 @@ from tests.support.watch import LeaderMonitor
 pytestmark = [
     pytest.mark.stage("everyday"),
     pytest.mark.xdist_group("agent"),
-    pytest.mark.timeout(240),
-]  # they wait, so they start first
+    pytest.mark.timeout(240),  # they wait, so they start first
+]
 LEASE_S = 10
 """Outlasts a stall, and is shorter than `LONG_LEASE_S` because many of these tests wait for it to expire."""
 HEARTBEAT_S = LEASE_S / 3

@@ -17,7 +17,7 @@ from leader.node.pause import PauseStore
 from tests.support.doctor import check_file
 from tests.unit.doctor.crontab_cases import HOST
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 HUGE = 200_000_000
 GOOD = 'cluster = "c"\n[quorum]\ninstances = ["rediss://10.0.0.11"]\n'

@@ -42,16 +42,11 @@ RESTARTS = {
     "restart": lambda machine: machine.restart_agent(),
     "crash": crash_and_restart,
 }
+EVERYDAY = pytest.mark.stage("everyday", feature="is-leader lines")
 
 
 @pytest.mark.parametrize(
-    "restart",
-    [
-        "none",
-        "reload",
-        "restart",
-        pytest.param("crash", marks=pytest.mark.stage("everyday", feature="is-leader lines")),
-    ],
+    "restart", [pytest.param(name, marks=EVERYDAY if name == "crash" else ()) for name in RESTARTS]
 )
 def test_run_is_shown_as_running_until_its_job_exits_also_across_an_agent_restart(cluster, restart):
     """The job fails."""

@@ -121,16 +121,11 @@ OUTAGES = {
         lambda machine: setattr(machine, "is_disk_full", False),
     ),
 }
+EVERYDAY = pytest.mark.stage("everyday", feature="run_log")
 
 
 @pytest.mark.parametrize(
-    "outage",
-    [
-        pytest.param("killed", marks=pytest.mark.stage("everyday", feature="run_log")),
-        "cut off",
-        "frozen",
-        "disk full",
-    ],
+    "outage", [pytest.param(name, marks=EVERYDAY if name == "killed" else ()) for name in OUTAGES]
 )
 def test_node_copies_the_runs_of_its_outage(cluster, outage):
     """That includes the result of a run whose start it has logged."""

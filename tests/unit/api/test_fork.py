@@ -11,7 +11,7 @@ from tests.unit.api.fakes import MUST_END, FakeSource, thread
 from tests.unit.api.forking_programs import CHILD_STAYS, program
 from tests.unit.api.lease_clock import long_lease_source
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 ONCE, LEAD = 'once("export")', "run_while_leader()"
 OBSERVATION_S = 0.2

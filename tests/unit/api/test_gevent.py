@@ -11,7 +11,7 @@ from tests.unit.api.applications import GEVENT, application
 from tests.unit.api.fakes import thread
 from tests.unit.api.lease_clock import long_lease_source
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 WAITS = {
     "once": 'client.once("export", gap=7200, wait=3600).__enter__()',

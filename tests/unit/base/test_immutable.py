@@ -47,7 +47,7 @@ def test_immutable_behaves_like_frozen_dataclass():
     assert pickle.loads(pickle.dumps(holder)) == holder  # noqa: S301 - written above
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 def test_mypy_rejects_assignment_to_immutable_field(tmp_path):
     """Nothing else keeps the fields read-only."""
     code = "from leader.base.immutable import immutable\n@immutable\nclass A:\n    x: int\nA(1).x = 2"

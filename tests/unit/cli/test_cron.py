@@ -132,7 +132,7 @@ def test_check_needs_no_configuration_and_writes_nothing(directory):
     assert [path.name for path in directory.iterdir()] == ["crontab"]
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 @pytest.mark.parametrize(
     ("variable", "value", "cause"),
     [

@@ -25,7 +25,7 @@ from tests.support.fences import (
 from tests.support.node import ProcessResult
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 REFUSED, WRONG_USAGE, INTERRUPTED = 1, 2, 130
 ECHO = ("--", "sh", "-c", "echo ran with $LEADER_TERM")

@@ -13,7 +13,7 @@ import pytest
 from tests.support.node import PROJECT
 from tests.support.sources import copy_source
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 GUARD = """
 import os, sys

@@ -65,7 +65,7 @@ def test_every_command_and_config_file_has_man_page(directory: Path) -> None:
     assert {page.name for page in directory.iterdir()} == names
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 @pytest.mark.needs("man")
 def test_man_page_contains_all_help_text(directory: Path) -> None:
     """This covers each paragraph, option, value, default and argument after troff formatting."""
@@ -112,7 +112,7 @@ def test_every_man_page_has_a_chapter_that_begins_with_examples() -> None:
     assert [name for name in CHAPTER_NAMES if not read_chapter(name).startswith("## Examples\n")] == []
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 def test_man_page_cross_references_resolve(directory: Path) -> None:
     """Each `leader-NAME(1)` in a chapter, a message, a unit or an example names an existing page."""
     patterns = "leader/**/*.py", "leader/manual/chapters/*", "packaging/[cs]*/*", "examples/**/*"
@@ -128,7 +128,7 @@ def test_man_page_cross_references_resolve(directory: Path) -> None:
     assert named <= {page.name for page in directory.iterdir()}
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 @pytest.mark.needs("man")
 def test_man_page_says_where_a_linked_page_is_installed(directory: Path) -> None:
     """A terminal cannot follow a link, so the reader needs the file's name and its directory."""

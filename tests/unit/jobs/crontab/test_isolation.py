@@ -20,7 +20,7 @@ from leader.model.schedule import UTC
 from tests.support.inventories import CrontabTree
 from tests.unit.jobs.crontab.crontab_tree import HOST, SPOOL
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 GUEST, PERMITTED, ROOT = (f"{SPOOL}/{user}" for user in ("nobody", "daemon", "root"))
 LATER = f"{SPOOL}/sys"

@@ -89,7 +89,7 @@ def test_account_check_applies_access_rules_for_cron(tmp_path: Path) -> None:
         check_account(tmp_path, CRONIE, "nobody")
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 @pytest.mark.needs("root")
 @pytest.mark.parametrize(
     ("cron", "file", "kind", "runs"),
@@ -122,7 +122,7 @@ def test_missing_home_refuses_the_run_only_under_cronie(tree: CrontabTree, kind:
     )
 
 
-@pytest.mark.stage("process")  # starts Python again and again
+@pytest.mark.stage("process")  # starts many processes
 @pytest.mark.parametrize(
     ("files", "umask"),
     [

@@ -16,7 +16,7 @@ from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
 
-pytestmark = pytest.mark.stage("process")  # starts Python again and again
+pytestmark = pytest.mark.stage("process")  # starts many processes
 
 
 @pytest.fixture
