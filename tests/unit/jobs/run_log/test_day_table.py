@@ -131,8 +131,8 @@ def test_queued_runs_are_shown_but_not_written(db):
     """Anyone may open the web page."""
     with db:
         add(db, run_at(0, "interrupted"))
-    (day,) = run_table.trend(db, JOB, NOW_MS, [run_at(0), run_at(1), run_at(2, job="other:default")])
-    assert (day.done, day.failed, counts(db)) == (2, 0, [(0, 1, 0)])
+    assert run_table.preview(db, counts, "report", [run_at(0), run_at(1)]) == [(2, 0, 0)]
+    assert counts(db) == [(0, 1, 0)]
 
 
 # Limits.
