@@ -1,20 +1,24 @@
-"""The runs for which `leader job disable --all --wait` waits.
+"""The runs for which `leader job disable --all --wait` waits, and those to which `leader job stop` applies.
 
-These include some runs that are recorded as interrupted, because a command continues while its agent is down
-or cut off. Node a is running a backup when its agent crashes. After a few leases, the other nodes mark the
-run as interrupted, although the backup is still writing. If only running runs counted, `--wait` would return
-at that point. So an interrupted run counts too, until its own node has had the time to confirm the end.
+Both include some runs that are recorded as interrupted. A stop cancels the rerun of such a run. And a command
+continues while its agent is down or cut off: node a is running a backup when its agent crashes. After a few
+leases, the other nodes mark the run as interrupted, although the backup is still writing. If only running
+runs counted, `--wait` would return at that point. So an interrupted run counts too, until its own node has
+had the time to confirm the end.
 """
 
 from collections.abc import Callable, Collection
 
+from leader.base import clock
 from leader.base.durations import MINUTE_MS, MINUTE_NS
 from leader.base.steps import Steps
+from leader.jobs.history.records import record_key
+from leader.jobs.history.store import JobHistoryStore
 from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.model.job_status import ActiveRun
+from leader.model.job_status import ActiveRun, JobStatus, StoppedRun
 from leader.model.known_candidates import MAX_CANDIDATES
-from leader.model.runs import RunState
+from leader.model.runs import JobKey, RunState
 
 MAX_SILENCE_NS = 10 * MINUTE_NS
 END_MARGIN_MS = MINUTE_MS
@@ -57,3 +61,35 @@ def _may_outlast_agent(job: JobHistory, run: JobHistoryEntry, last_seen_ms: int)
     # Without a duration, the time of the interruption is unknown.
     has_ended_before = run.duration_ms > 0 and run.wall_end_ms < last_seen_ms - END_MARGIN_MS
     return not has_ended_before and job.last_clear_ms <= run.ended_ms
+
+
+def runs_to_stop(history: JobHistoryStore, job: JobStatus) -> list[StoppedRun]:
+    """Return the runs whose outcome a stop would change, newest first."""
+    key, running = (job.job, job.election), {run.id for run in job.running}
+    return [
+        StoppedRun(
+            run.nonce,
+            run.node,
+            run.started_ms,
+            is_waiting=history.tickets.get(key, run).is_waiting,
+            is_interrupted=run.nonce not in running,
+        )
+        for index, run in enumerate(history.get(key).runs)
+        if run.nonce in running or (index == 0 and _is_rerun_pending(history, key, run))
+    ]
+
+
+def _is_rerun_pending(history: JobHistoryStore, key: JobKey, run: JobHistoryEntry) -> bool:
+    """Return whether a job's latest run, which is not shown as running, may yet be repeated."""
+    # For a few leases, the run of a dead node is still stored as running.
+    if run.state not in (RunState.RUNNING, RunState.INTERRUPTED) or run.is_late or run.is_manual:
+        return False
+    is_cancelled = (
+        run.nonce in history.stop_requests.get(record_key(key), ())
+        or history.get(key).last_clear_ms >= run.tick_ms
+        or history.disabled_jobs.was_disabled_since(key, run.tick_ms)
+    )
+    rerun_ms = history.tickets.get(key, run).rerun_ms
+    # The line's window may have been extended since the run began.
+    window_ms = max([rerun_ms, *(line.catch_up_ms for line in history.crontabs.lines(key) or ())])
+    return bool(rerun_ms) and not is_cancelled and clock.wall_ms() < run.tick_ms + window_ms

@@ -1,15 +1,25 @@
-"""Periodic upkeep of the job histories: abandoned runs, delayed writes and protection from eviction."""
+"""Periodic upkeep of the job histories.
 
+It belongs to the agent's core, because vetoes depend on it: it revives a run that was wrongly marked as
+interrupted, ends abandoned runs, writes delayed changes, protects histories from eviction, and carries
+disables over to edited jobs.
+"""
+
+import asyncio
 from collections.abc import Callable, Collection
 
 from leader.base import clock
 from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.base.fault_log import FaultLog
 from leader.base.immutable import immutable
+from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.election.rules.events import Instant
+from leader.jobs.claims.run_tracker import JobRunTracker
+from leader.jobs.history.disable_carry_over import DisableCarryOver
 from leader.jobs.history.store import JobHistoryStore
 from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import JobKey, RunRecord, RunState
+from leader.model.view import ClusterView
 
 ABANDON_TIMEOUT_NS = 5 * SECOND_NS
 """How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""
@@ -143,3 +153,44 @@ class JobHistoryMaintainer:
         if run.node == self._node:
             return liveness.is_orphan(key[0], run.nonce)
         return self._leads(key[1]) and run.node not in liveness.recently_seen
+
+
+class JobHistoryUpkeep:
+    """Run the `JobHistoryMaintainer` with the current state of runs and nodes."""
+
+    def __init__(
+        self,
+        *,
+        node: str,
+        history: JobHistoryStore,
+        runs: JobRunTracker,
+        carry_over: DisableCarryOver,
+        cluster: ClusterView,
+        heartbeats: RedisHeartbeatSchedule,
+    ) -> None:
+        self._runs = runs
+        self._carry_over = carry_over
+        self._cluster = cluster
+        self._heartbeats = heartbeats
+        self._maintainer = JobHistoryMaintainer(history, node, lambda name: cluster.leading_term(name) > 0)
+
+    async def run(self) -> None:
+        """Clean up the histories periodically until cancelled."""
+        # With the run tracker's interval, all share one timer and an idle agent wakes only once.
+        interval_ns = self._runs.check_interval_ns
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._carry_over.run(self._heartbeats, interval_ns), name="disable carry-over")
+            await self._heartbeats.poll(interval_ns, self._maintain)
+
+    def _maintain(self) -> None:
+        self._maintainer.maintain(self._runs.connected_runs(), self._liveness)
+
+    def _liveness(self) -> JobRunLivenessEvidence:
+        return JobRunLivenessEvidence(
+            local_nonces=self._runs.local_nonces(),
+            alive=self._cluster.alive(),
+            recently_seen=self._cluster.recently_seen(),
+            delayed_jobs=self._runs.delayed_reports,
+            silent_for_ns=self._runs.silent_for_ns,
+            is_run_of_namesake=self._runs.is_run_of_namesake,
+        )

@@ -35,7 +35,7 @@ def line_run(state=RunState.DONE, seconds_ago=0):
 @pytest.fixture(autouse=True)
 async def events(agent, monkeypatch):
     """Let the line's run end, and return the events about that."""
-    monkeypatch.setattr("leader.jobs.history.run_counter.FACTS_DELAY_S", 0)
+    monkeypatch.setattr("leader.jobs.history.recent_runs.FACTS_DELAY_S", 0)
     events = []
     agent.records.loaded.set()
     agent.event_bus.subscribe(events.append)

@@ -16,8 +16,8 @@ from leader.jobs.claims.runs import (
     JobRunsRedisRequest,
 )
 from leader.jobs.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.jobs.history.maintenance import JobHistoryUpkeep
 from leader.jobs.history.recent_runs import RecentRunDisplay
-from leader.jobs.history.upkeep import JobHistoryUpkeep
 from leader.model.runs import RunRecord, RunState
 from tests.support.fake_job_history import history_in_memory
 from tests.support.polling import WAIT_TIMEOUT_S, eventually

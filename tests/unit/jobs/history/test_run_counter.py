@@ -8,7 +8,7 @@ import pytest
 from leader.base.capacity import MAX_JOBS
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
-from leader.jobs.history.run_counter import COUNTED_STATES, FACTS_DELAY_S, MAX_COUNTED_RUNS, RunOutcomeCounter
+from leader.jobs.history.recent_runs import COUNTED_STATES, FACTS_DELAY_S, MAX_COUNTED_RUNS, RunOutcomeCounter
 from leader.model.gap import LINE_NONCE_PREFIX
 from leader.model.job_history import JobHistoryEntry
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState

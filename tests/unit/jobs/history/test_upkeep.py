@@ -6,8 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from leader.base import clock
-from leader.jobs.history.maintenance import ABANDON_TIMEOUT_NS
-from leader.jobs.history.upkeep import JobHistoryUpkeep
+from leader.jobs.history.maintenance import ABANDON_TIMEOUT_NS, JobHistoryUpkeep
 from leader.model.runs import RunRecord, RunState
 from tests.support.fake_job_history import history_in_memory
 

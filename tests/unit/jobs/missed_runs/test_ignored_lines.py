@@ -9,8 +9,7 @@ from leader.base.steps import run_at_once
 from leader.jobs.cron_failover.call_pattern import JobCallPattern
 from leader.jobs.cron_failover.waiting_calls import SharedCallRule, WaitingCall
 from leader.jobs.history.records import record_key
-from leader.jobs.missed_runs.ignored_lines import with_ignored_lines
-from leader.jobs.missed_runs.line_history import LineHistory
+from leader.jobs.missed_runs.line_history import LineHistory, with_ignored_lines
 from leader.model.inventory import DRIFT_MINUTES, CrontabInventory, CrontabIssue
 from leader.model.node_cron import NodeCronSnapshot
 from tests.simulation.alert_cluster import CronEntry

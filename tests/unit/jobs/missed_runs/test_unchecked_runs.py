@@ -6,7 +6,6 @@ import pytest
 
 from leader.base.steps import run_at_once
 from leader.jobs.missed_runs.schedule_check import MissedRunCheckpoint, ScheduleChecker
-from leader.jobs.missed_runs.unchecked_runs import UncheckedRunDetector
 from tests.unit.jobs.missed_runs.states import PAY, at, history, node, state_at
 
 BOOTED = state_at(38, node("a", PAY), node("b", PAY), started_ms=at(38))
@@ -15,10 +14,10 @@ RAN = replace(BOOTED, jobs=history(0))
 
 
 def answers(*states):
-    """Ask one detector about the states in turn."""
+    """Ask one checker about the states in turn."""
     checkpoints = {"default": MissedRunCheckpoint(at(-4))}
-    detector = UncheckedRunDetector(ScheduleChecker(checkpoints, {}, history=None, on_missed=None))
-    return [run_at_once(detector.has_unchecked_runs(state)) for state in states]
+    checker = ScheduleChecker(checkpoints, {}, history=None, on_missed=None)
+    return [run_at_once(checker.has_unchecked_runs(state)) for state in states]
 
 
 def test_run_of_the_downtime_is_unchecked_until_it_is_accounted_for():
