@@ -20,37 +20,37 @@ def with_current_facts(
 
     `detected` has the keys of the current problems.
     """
-    updated, outage_times = [], {}
+    updated, outage_times = list(notifications), [0] * len(notifications)
     for index, notification in enumerate(notifications):
         problem = notification.alert.problem
-        updated.append(notification)
         with state.isolate_job(problem.job_key):
             if problem.kind in FAILURE_KINDS and problem.key not in detected:
                 updated[index] = _with_resolution(state, notification)
             updated[index] = _with_current_forecast(state, updated[index])
-            if at_ms := _possible_outage_ms(state, notification):
-                outage_times[index] = at_ms
+            outage_times[index] = _possible_outage_ms(state, notification)
         yield
-    if not outage_times:
-        return updated
+    return (yield from _with_outage(state, updated, outage_times)) if any(outage_times) else updated
+
+
+def _with_outage(
+    state: ClusterState, notifications: list[Notification], times_ms: list[int]
+) -> Steps[list[Notification]]:
+    """Add an outage to the notifications that it explains. `times_ms` is from `_possible_outage_ms`."""
     # The search visits every job, so it is made only for the latest time.
-    latest = max(outage_times, key=outage_times.__getitem__)
-    election = updated[latest].alert.problem.election or state.view.elections[0].election
-    outage = yield from find_outage(state, election, outage_times[latest])
+    latest = notifications[times_ms.index(max(times_ms))].alert.problem
+    outage = yield from find_outage(state, latest.election or state.view.elections[0].election, max(times_ms))
     if outage is None:
-        return updated
+        return notifications
     interrupted = set(outage.jobs.get(INTERRUPTED, ()))
-    outage = outage._replace(
-        jobs={label: state.job_names.all_shown(jobs) for label, jobs in outage.jobs.items()}
-    )
+    shown_jobs = {label: state.job_names.all_shown(jobs) for label, jobs in outage.jobs.items()}
     # A power cut from 02:00 to 02:40 explains the miss of 02:30. It also explains the interrupted run of
     # 01:50, whose time is before the outage, so that one is found by its job.
-    for index, notification in enumerate(updated):
+    for index, notification in enumerate(notifications):
         problem = notification.alert.problem
         was_interrupted = problem.kind == ProblemKind.INTERRUPTED and notification.reports_problem
-        if outage.covers(outage_times.get(index, 0)) or (was_interrupted and problem.job in interrupted):
-            updated[index] = notification._replace(outage=outage)
-    return updated
+        if outage.covers(times_ms[index]) or (was_interrupted and problem.job in interrupted):
+            notifications[index] = notification._replace(outage=outage._replace(jobs=shown_jobs))
+    return notifications
 
 
 def forecast_of(state: ClusterState, problem: Problem) -> LateRunForecast | None:
@@ -63,15 +63,12 @@ def forecast_of(state: ClusterState, problem: Problem) -> LateRunForecast | None
 
 
 def _with_current_forecast(state: ClusterState, notification: Notification) -> Notification:
-    alert = notification.alert
-    if alert.resolution and alert.problem.kind == ProblemKind.INTERRUPTED:  # no rerun is expected any more
-        return notification._replace(
-            alert=replace(alert, problem=replace(alert.problem, note="", variant=""))
-        )
-    forecast = None if alert.resolution else forecast_of(state, alert.problem)
-    if forecast is None and not alert.problem.forecast:
-        return notification
-    problem = replace(alert.problem, detail=forecast.describe() if forecast else "")
+    alert, problem = notification.alert, notification.alert.problem
+    if alert.resolution and problem.kind == ProblemKind.INTERRUPTED:  # no rerun is expected any more
+        problem = replace(problem, note="", variant="")
+    elif problem.kind == ProblemKind.MISSED:  # its `detail` says whether it will start late
+        forecast = None if alert.resolution else forecast_of(state, problem)
+        problem = replace(problem, detail=forecast.describe() if forecast else "")
     return notification._replace(alert=replace(alert, problem=problem))
 
 

@@ -1,18 +1,9 @@
 """One node's attempts to deliver notifications to one receiver: which messages to try, and when."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
-from leader.alerts.messages import (
-    MAX_SHORT_TEXT_BYTES,
-    MAX_TEXT_BYTES,
-    AlertMessage,
-    build_message,
-    build_short_message,
-    describe_muted,
-)
+from leader.alerts.messages import MAX_SHORT_TEXT_BYTES, AlertMessage, build_message
 from leader.alerts.notification_policy import Notification, may_retry
-from leader.base.plurals import list_names
-from leader.base.sanitize import printable
 
 
 class DeliveryAttempts:
@@ -27,10 +18,16 @@ class DeliveryAttempts:
         self._failures = 0
         self._failed_ms = 0
         self._refused: set[object] = set()
+        """The due notifications that have been in a failed message."""
         self._was_first_sender = False
 
     def plan(self, due: Sequence[Notification], now_ms: int) -> list[AlertMessage]:
-        """Return the messages to try now: the full one, and a fallback that follows its failure at once."""
+        """Return the messages to try now: the full one, and a fallback that follows its failure at once.
+
+        Say that a chat service has refused the alert about `pay` for its size or content, and `mail` now
+        fails too. The full message has both. The fallback is short and has only `mail`, so that one refused
+        alert does not block all later ones.
+        """
         self._refused.intersection_update(map(_identity, due))
         if not due:
             self._failures = 0
@@ -42,9 +39,7 @@ class DeliveryAttempts:
         # The backoff applies only to retries, or an old failure could delay a new alert by an hour.
         if not new and not may_retry(self._failures, self._failed_ms, now_ms):
             return []
-        # The fallback leaves out earlier notifications, because the receiver may refuse their content.
-        full = _build_with_count(build_message, due, MAX_TEXT_BYTES)
-        fallback = _build_with_count(build_short_message, new or due, MAX_SHORT_TEXT_BYTES)
+        full, fallback = build_message(due), build_message(new or due, MAX_SHORT_TEXT_BYTES)
         # A new alert gets two tries even with the same text. A retry does so only with a shorter one.
         return [full, fallback] if new or fallback != full else [full]
 
@@ -65,24 +60,6 @@ class DeliveryAttempts:
         self._refused.update(map(_identity, due))
         self._failures, self._failed_ms = self._failures + 1, now_ms
         self.error, self._was_first_sender = error, is_first_sender
-
-
-def _build_with_count(
-    build: Callable[[Sequence[Notification]], AlertMessage], due: Sequence[Notification], max_bytes: int
-) -> AlertMessage:
-    """Build a message whose last line counts the alerts that ended under a mute."""
-    counted = [entry.alert.problem for entry in due if entry.was_muted]
-    if not counted:
-        return build(due)
-    names = list_names(sorted({problem.shown_job or problem.kind for problem in counted}))
-    line = printable(f"{describe_muted(len(counted))} ({names}): leader jobs; leader history")
-    described = [entry for entry in due if not entry.was_muted]
-    if not described:
-        return AlertMessage(line, due)
-    message = build(described)
-    text = f"{message.text}\n{line}"
-    # Without room for the line, those alerts stay due, and get the next message.
-    return message._replace(text=text, notifications=due) if len(text.encode()) <= max_bytes else message
 
 
 def _identity(notification: Notification) -> object:

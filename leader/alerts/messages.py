@@ -1,6 +1,6 @@
 """The messages that `[jobs] on_trouble` commands get, and their text. `summary.py` has their first line."""
 
-from collections.abc import Container, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -11,7 +11,7 @@ from leader.base.plurals import format_count, list_names
 from leader.base.sanitize import printable
 from leader.model.faults import FaultText
 from leader.problems.kinds import STATUS, ProblemKind
-from leader.problems.model import AlertResolution
+from leader.problems.model import AlertResolution, Problem
 from leader.problems.outages import FORECAST_LABELS, Outage
 
 MAX_TEXT_BYTES = 100_000
@@ -43,26 +43,48 @@ class AlertMessage(NamedTuple):
 
     def environment(self) -> dict[str, str]:
         """Return the message as environment variables."""
-        jobs = " ".join(self.jobs)
-        if len(jobs.encode()) > MAX_TEXT_BYTES:
-            jobs = truncate(jobs, MAX_TEXT_BYTES).rpartition(" ")[0]
+        jobs = " ".join(_take_within(self.jobs, MAX_TEXT_BYTES))
         return {"LEADER_SUMMARY": self.summary, "LEADER_TEXT": self.text, "LEADER_JOBS": jobs}
 
 
-def build_message(notifications: Sequence[Notification]) -> AlertMessage:
-    """Build the message that describes each notification."""
-    return AlertMessage(format_text(notifications), notifications)
+def build_message(notifications: Sequence[Notification], max_bytes: int = MAX_TEXT_BYTES) -> AlertMessage:
+    """Build a message with a line for each notification. Those that ended under a mute share one."""
+    described = [entry for entry in notifications if not entry.was_muted]
+    text = format_text(described, max_bytes)
+    if len(described) == len(notifications):
+        return AlertMessage(text, notifications)
+    whole = "\n".join(filter(None, (text, _format_muted(notifications))))
+    # Without room for that line, its alerts stay due, and get the next message.
+    has_room = not described or len(whole.encode()) <= max_bytes
+    return AlertMessage(whole, notifications) if has_room else AlertMessage(text, described)
 
 
-def build_short_message(notifications: Sequence[Notification]) -> AlertMessage:
-    """Build a message for a receiver with a size limit: the first lines, then counts and a command."""
-    text = format_text(notifications)
-    if len(text.encode()) > MAX_SHORT_TEXT_BYTES:
-        footer = _format_counts(notifications)
-        start = truncate(text, MAX_SHORT_TEXT_BYTES - len(footer) - len("\n"))
-        whole_lines = start.rpartition("\n")[0]
-        text = f"{whole_lines or start}\n{footer}"
-    return AlertMessage(text, notifications)
+def format_text(notifications: Sequence[Notification], max_bytes: int = MAX_TEXT_BYTES) -> str:
+    """Return one line per notification. If they exceed `max_bytes`, return the first ones and a footer."""
+    forecasts = _list_forecasts(notifications)
+    # The last line needs no line break.
+    lines = list(_take_within(chain(map(format_line, notifications), forecasts), max_bytes + 1))
+    if len(lines) == len(notifications) + len(forecasts):
+        return "\n".join(lines)
+    footer = _format_counts(notifications) if max_bytes <= MAX_SHORT_TEXT_BYTES else "and more: leader jobs"
+    room = max_bytes - len(footer) - 1
+    start = "\n".join(_take_within(lines, room)) or truncate(format_line(notifications[0]), room)
+    return f"{start}\n{footer}"
+
+
+def _take_within(texts: Iterable[str], max_bytes: int) -> Iterator[str]:
+    """Yield the first texts that fit into `max_bytes`, with a separator of one byte after each."""
+    for text in texts:
+        max_bytes -= len(text.encode()) + 1
+        if max_bytes < 0:
+            return
+        yield text
+
+
+def _format_muted(notifications: Sequence[Notification]) -> str:
+    muted = [entry.alert.problem for entry in notifications if entry.was_muted]
+    names = list_names(sorted({problem.shown_job or problem.kind for problem in muted}))
+    return printable(f"{describe_muted(len(muted))} ({names}): leader jobs; leader history")
 
 
 def _format_counts(notifications: Sequence[Notification]) -> str:
@@ -98,51 +120,55 @@ def _describe_outage(outage: Outage) -> str:
     return f"outage of {format_outage_duration(outage)} until {clock.utc_iso(outage.until_ms)}"
 
 
-def _list_forecasts(outage: Outage, omitted: Container[str]) -> list[str]:
-    """Return a line for each forecast that has jobs, such as "will start late: backup, sync"."""
-    labels = FORECAST_LABELS.values()
-    groups = {label: [job for job in outage.jobs.get(label, ()) if job not in omitted] for label in labels}
+def _list_forecasts(notifications: Sequence[Notification]) -> list[str]:
+    """List an outage's jobs that have no alert yet, as in "will start late: backup, sync"."""
+    outage = outage_of(notifications)
+    if outage is None:
+        return []
+    described, labels = {entry.alert.problem.shown_job for entry in notifications}, FORECAST_LABELS.values()
+    groups = {label: [job for job in outage.jobs.get(label, ()) if job not in described] for label in labels}
     return [f"{label}: {list_names(jobs)}" for label, jobs in groups.items() if jobs]
 
 
 def _format_outcome(notification: Notification) -> str:
+    """Say what has happened, and how it has ended.
+
+    There are four forms:
+
+    - "pay failed on a with exit code 3 at TIME"
+    - "resolved: cron runs again on a; was: cron is not running on a"
+    - "pay failed on a with exit code 3 at TIME, and has succeeded since"
+    - "pay has recovered"
+    """
     problem, resolution = notification.alert.problem, notification.alert.resolution
     reporter = f"{problem.node} reports: " if problem.is_local else ""
     time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
     # After "it will be repeated", the time would seem to be that of the rerun. `format_line` adds that note.
-    outcome = (
-        reporter + (problem.fault if problem.kind == ProblemKind.INTERRUPTED else problem.message) + time
-    )
+    description = problem.fault if problem.kind == ProblemKind.INTERRUPTED else problem.message
+    outcome = reporter + description + time
+    # A run's result is certain at once. Any other end is reported only once it has lasted.
     if resolution is None or not (notification.is_final or notification.alert.is_about_run):
         return outcome
-    if not problem.job:
-        label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"
-        fault = FaultText(problem.fault, problem.cause if notification.reports_problem else "")
-        return f"{label}: {notification.ending}; was: {reporter}{fault}{time}"
     ending = notification.ending
-    return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.shown_job} {ending}"
+    if problem.job:
+        return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.shown_job} {ending}"
+    label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"
+    # A receiver that has had the alarm knows the cause.
+    fault = FaultText(problem.fault, problem.cause if notification.reports_problem else "")
+    return f"{label}: {ending}; was: {reporter}{fault}{time}"
 
 
 def format_line(notification: Notification) -> str:
-    """Format an alert as one line, with the problem's location and a command for investigating it."""
-    problem, is_new = notification.alert.problem, notification.reports_problem
+    """Format an alert as "OUTCOME (NOTES): COMMAND". A recovery alone has no detail and no command."""
+    problem, is_alarm = notification.alert.problem, notification.reports_problem
     outage = _describe_outage(notification.outage) if notification.outage else ""
     rerun = problem.note if problem.kind == ProblemKind.INTERRUPTED else ""
-    notes = "; ".join(filter(None, (problem.location, outage, rerun, problem.detail if is_new else "")))
-    # `leader status` would only repeat the advice, and look like a part of a command in it.
-    has_command = problem.command and not (problem.command == STATUS and problem.advice == problem.remedy)
-    command = f": {problem.command}" if has_command and is_new else ""
+    notes = "; ".join(filter(None, (problem.location, outage, rerun, problem.detail if is_alarm else "")))
+    command = f": {problem.command}" if is_alarm and _needs_command(problem) else ""
     return printable(_format_outcome(notification) + (f" ({notes})" if notes else "") + command)
 
 
-def format_text(notifications: Sequence[Notification]) -> str:
-    """Return one line per notification, truncated to fit in an environment variable."""
-    body, outage = bytearray(), outage_of(notifications)
-    # A run that may still start late has no alert yet, and so no line of its own.
-    described = {entry.alert.problem.shown_job for entry in notifications}
-    forecasts = _list_forecasts(outage, described) if outage else []
-    for line in chain(map(format_line, notifications), forecasts):
-        body += (b"\n" if body else b"") + line.encode()
-        if len(body) > MAX_TEXT_BYTES:
-            return body[:MAX_TEXT_BYTES].rpartition(b"\n")[0].decode() + "\nand more: leader jobs"
-    return body.decode()
+def _needs_command(problem: Problem) -> bool:
+    # `leader status` would only repeat the advice, and look like a part of a command in it.
+    is_advice_the_remedy = problem.advice and not (problem.job or problem.own_remedy)
+    return bool(problem.command) and not (problem.command == STATUS and is_advice_the_remedy)

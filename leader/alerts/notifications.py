@@ -1,10 +1,10 @@
 """Execution of `[jobs] on_trouble` commands."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.messages import AlertMessage
-from leader.alerts.notification_policy import COMMAND_TIMEOUT_MS
+from leader.alerts.notification_policy import COMMAND_TIMEOUT_MS, Notification
 from leader.base import subprocesses
 from leader.base.digests import blake2b_digest
 from leader.base.durations import SECOND_MS
@@ -12,7 +12,7 @@ from leader.base.logs import log
 from leader.config.redaction import redact_command, redact_urls
 from leader.model.faults import NO_FAULT, FaultText
 
-NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // SECOND_MS
+COMMAND_TIMEOUT_S = COMMAND_TIMEOUT_MS // SECOND_MS
 NOT_FOUND_EXIT_CODE = 127
 
 
@@ -24,6 +24,8 @@ class AlertCommandRunner:
         """The receiver's name in shared records; too short to confirm a guess of a token in the command."""
         self.attempts = DeliveryAttempts()
         self.is_busy = False
+        self.due: Sequence[Notification] = ()
+        """The notifications that were due at the last check."""
         self._command = command
         self._environment = environment
 
@@ -35,7 +37,7 @@ class AlertCommandRunner:
         environment = {**self._environment, **message.environment()}
         try:
             result = await subprocesses.run(
-                ("/bin/sh", "-c", self._command), NOTIFICATION_TIMEOUT_S, environment, contained=True
+                ("/bin/sh", "-c", self._command), COMMAND_TIMEOUT_S, environment, contained=True
             )
         except OSError as cause:
             error, write = FaultText(f"cannot be started ({cause.strerror})"), log.error
@@ -43,7 +45,7 @@ class AlertCommandRunner:
             if result.code == 0:
                 return NO_FAULT
             if result.code is None:
-                error, write = FaultText(f"timed out after {NOTIFICATION_TIMEOUT_S}s"), log.error
+                error, write = FaultText(f"timed out after {COMMAND_TIMEOUT_S}s"), log.error
             else:
                 hint = ", so a program is missing" if result.code == NOT_FOUND_EXIT_CODE else ""
                 error, write = FaultText(result.outcome + hint, redact_urls(result.last_line)), log.warning

@@ -39,7 +39,11 @@ class ReadinessTracker:
         self._reachable_at: int | None = None
 
     def update(self, state: ClusterState, uptime_ms: int) -> None:
-        """Set the stage for this check."""
+        """Set the stage for this check.
+
+        A node that reconnects at 03:00:00 is `CONNECTED` then, `MAY_SEND` at the next check, and `SETTLED`
+        from 03:01:00. A check without a majority makes it `OFFLINE` again.
+        """
         has_majority = state.view.tolerates >= 0
         is_reachable = any(server.votes for server in state.view.instances)
         self.has_seen_outage |= not has_majority
@@ -48,7 +52,7 @@ class ReadinessTracker:
         self.reachable_ms = uptime_ms - since(self._reachable_at, uptime_ms)
         if self.connected_at is None:
             self.stage = Readiness.OFFLINE
-        elif self.connected_at == uptime_ms:
+        elif self.connected_at == uptime_ms:  # the connection has begun with this check
             self.stage = Readiness.CONNECTED
         elif has_lasted(SETTLE_MINUTES, self.connected_at, uptime_ms):
             self.stage = Readiness.SETTLED

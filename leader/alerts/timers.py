@@ -50,10 +50,7 @@ class ProblemTimers:
         """The lost runs that may still start late."""
         self.interrupted: dict[ProblemKey, int] = {}
         """The interrupted runs, even if a later run of the job has succeeded."""
-        self._second_starts: set[ProblemKey] = set()
-        """The jobs with an unreported second start. Their delay is one check, so they need no time."""
         self._previous_interrupted = self.interrupted
-        self._previous_second_starts = self._second_starts
 
     def export(self) -> dict[ProblemKey, ProblemTimer]:
         """Return the timers of the current and the hidden problems."""
@@ -94,15 +91,6 @@ class ProblemTimers:
         """Continue the timer of an interrupted run, or start it at the uptime `began_ms`."""
         self.interrupted[key] = self._previous_interrupted.get(key, began_ms)
 
-    def begin_second_starts(self) -> None:
-        """Begin a search for second starts."""
-        self._previous_second_starts, self._second_starts = self._second_starts, set()
-
-    def confirm_second_start(self, job: ProblemKey) -> bool:
-        """Note a job's second start, and return whether the previous search has found one too."""
-        self._second_starts.add(job)
-        return job in self._previous_second_starts
-
     def has_passed_delay(self, problem: Problem, uptime_ms: int) -> bool:
         """Return whether a problem has lasted long enough for an alert, or already has an open one."""
         key, minutes = problem.key, problem.properties.delay_minutes or 0
@@ -111,9 +99,11 @@ class ProblemTimers:
             return has_lasted(LATE_START_MINUTES, self.awaiting_late_start[key], uptime_ms)
         if key in self.interrupted:
             return has_lasted(minutes, self.interrupted[key], uptime_ms)
+        # A server that fails again just after its return must not wait five minutes to keep its alert open.
         alert = self._find_alert(problem)
         if alert is not None and not alert.is_closed and not problem.properties.is_event:
             return True
+        # When all machines boot together, the first one has neither a majority nor a leader for a while.
         if problem.properties.is_outage and is_booting(uptime_ms):
             return False
         return has_lasted(minutes, self._detected_since(key, uptime_ms), uptime_ms)

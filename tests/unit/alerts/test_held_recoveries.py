@@ -6,6 +6,7 @@ import pytest
 
 from leader.alerts.held_recoveries import LateStartBatch
 from leader.alerts.notification_policy import Alert, Notification
+from leader.alerts.timers import ProblemTimers
 from leader.base.durations import DAY_MS, MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.problems.kinds import ProblemKind
@@ -124,7 +125,9 @@ def sent_while_alarm_is_expected(*message):
         yield
         return True
 
-    batch = LateStartBatch(SimpleNamespace(now_ms=NOW_MS, jobs={}), "pager", (), expects_late_start=True)
+    timers = ProblemTimers(lambda _: None)
+    timers.begin_check(detected=(), awaiting_late_start=[("failed", "other")], uptime_ms=0)
+    batch = LateStartBatch(SimpleNamespace(now_ms=NOW_MS, jobs={}), "pager", timers)
     return run_at_once(batch.filter_message(list(message), expects_alarm))
 
 

@@ -9,9 +9,9 @@ import pytest
 
 from leader.alerts.clauses import with_ending
 from leader.alerts.messages import (
+    MAX_SHORT_TEXT_BYTES,
     AlertMessage,
     build_message,
-    build_short_message,
     format_line,
     format_text,
 )
@@ -52,7 +52,7 @@ def test_notification_text_always_fits_into_environment_variables() -> None:
 def test_short_message_has_counts_and_a_command(count: int, words: int) -> None:
     """It also fits if a single line is too long."""
     entries = [Notification(Alert(replace(FAILED, fault="語" * words), 0), True, False)] * count
-    message = build_short_message(entries)
+    message = build_message(entries, MAX_SHORT_TEXT_BYTES)
     assert len(message.text.encode()) <= 1000
     assert message.text.startswith("語")
     assert f"{count} reported and 0 resolved: leader health" in message.text
