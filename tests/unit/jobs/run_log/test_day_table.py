@@ -156,6 +156,12 @@ def test_clock_step_neither_erases_days_nor_stops_counting(db, monkeypatch, step
     assert counts(db) == [(1, 0, 0)] * (TREND_DAYS - 1) + [(20, 0, 0)]
 
 
+def test_days_in_the_future_evict_no_real_day(db):
+    """Another node's clock has been a year ahead for a month."""
+    add(db, run_at(0), *(run_at(0, day=DAY + 365 + day) for day in range(MAX_STORED_DAYS)))
+    assert counts(db) == [(1, 0, 0)]
+
+
 def test_ever_new_job_names_do_not_fill_the_table(db, monkeypatch):
     """A job's totals go with its last run."""
     monkeypatch.setattr(run_table, "MAX_RUNS", 10)
