@@ -3,12 +3,14 @@
 from collections.abc import Awaitable, Callable
 
 from leader.alerts.service import AlertService
+from leader.base.documents import internal_fields
 from leader.base.steps import Steps
 from leader.http_server.http import (
     HttpRequest,
     HttpResponse,
     deferred,
     deferred_action,
+    json_line,
     json_response,
     json_response_in_steps,
     respond_in_slices,
@@ -41,9 +43,7 @@ class AlertRoutes:
         routes.post("/v1/test-alert", self._test_alert, reason="sends a message")
 
     def _drift(self, _request: HttpRequest) -> HttpResponse:
-        return json_response(
-            200, {"problems": [each.to_verdict_json() for each in self._service().drift().problems]}
-        )
+        return HttpResponse(200, json_line(self._service().drift(), internal_fields))
 
     def _problems(self, request: HttpRequest) -> HttpResponse:
         """Respond with the cluster's current problems, such as failed jobs.

@@ -49,7 +49,8 @@ def is_printable(char: str) -> bool:
 
 def printable(text: str, max_length: int | None = None) -> str:
     """Truncate text to `max_length` and replace unprintable characters with question marks."""
-    text = text[:max_length]
+    if max_length is not None:
+        text = text[:max_length]
     if text.isprintable():
         return text
     return "".join(char if is_printable(char) else "?" for char in text)

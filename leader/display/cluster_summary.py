@@ -7,7 +7,6 @@ from leader.base.plurals import MAX_LISTED_NAMES, format_count, format_server_sh
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipPeriodView
 from leader.base.versions import is_same_version
 from leader.display.formatting import NOTE_STYLE, cell, election_suffix, short_version, whole_duration
-from leader.display.local_time import time_cell
 from leader.display.nodes import (
     NodePresenter,
     NodeState,
@@ -77,7 +76,7 @@ def _vacancy_lines(verdict: Verdict) -> Iterator[StyledText]:
         yield cell(f"who leads{suffix} is unknown" if is_unknown else f"nobody leads{suffix}", "bold red")
     if vacant[0].reason and view.tolerates >= 0:
         suffix = election_suffix(view.elections, vacant[0].election)
-        yield ShortNames.of(view).in_cell(time_cell(f"this node does not lead{suffix}: {vacant[0].reason}"))
+        yield ShortNames.of(view).cell(f"this node does not lead{suffix}: " + vacant[0].reason)
 
 
 def _leader_lines(
@@ -163,7 +162,7 @@ def _totals(view: ClusterStatusView, nodes: Sequence[NodePresenter]) -> StyledTe
     text = f"{format_count(ready, 'node')} {'is' if ready == 1 else 'are'} ready"
     if faulty:
         text += f", {faulty} {'is' if faulty == 1 else 'are'} not"
-    return ShortNames.of(view).in_cell(cell(f"{text}; {describe_servers(view)}"))
+    return ShortNames.of(view).cell(f"{text}; " + describe_servers(view))
 
 
 def _reason_lines(verdict: Verdict, nodes: Sequence[NodePresenter]) -> list[StyledText]:
@@ -175,7 +174,7 @@ def _reason_lines(verdict: Verdict, nodes: Sequence[NodePresenter]) -> list[Styl
         for name in (problem.node, *problem.nodes)
     }
     if view.pause:
-        lines.append(time_cell(describe_pause(ShortNames.of(view).node(view.node), view.pause), "yellow"))
+        lines.append(ShortNames.of(view).cell(describe_pause(view.node, view.pause), "yellow"))
         explained.add((view.node, NodeState.PAUSED))
     unexplained = (node for node in nodes if node.reason and (node.name, node.state) not in explained)
     lines += (cell(node.describe(), node.style) for node in unexplained)

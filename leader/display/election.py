@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from leader.base.sentence import Sentence, join
 from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
@@ -17,7 +18,6 @@ from leader.display.short_names import ShortNames
 from leader.display.status import node_state, section, summary_lines
 from leader.display.table import OutputPart, StyledText, TableColumn, TableData
 from leader.election.rules.successors import rank_key
-from leader.model.cron_readiness import mentions_cron_fault
 
 MAX_TRANSITIONS = 5
 
@@ -28,8 +28,8 @@ def election_report(
     """Build the report on one election: leader, this node's role, votes, candidates and history."""
     names = ShortNames.of(view)
     return [
-        names.in_cell(_leader_line(election)),
-        names.in_cell(time_cell(_describe_role(view.node, election))),
+        _leader_line(election, names),
+        names.cell(_describe_role(view.node, election)),
         *(cell(message) for message in _describe_takeover(view, election)),
         *summary_lines(view),
         *section(vote_table(view, election)),
@@ -58,8 +58,8 @@ def vote_table(view: ClusterStatusView, election: ElectionView) -> TableData:
             names.node_cell(vote.holder),
             cell(str(vote.term) if vote.term else ""),
             cell(short_duration(vote.standing_ms) if vote.state != "unknown" else ""),
-            names.in_cell(cell(_vote(vote, view.node), "green" if vote.granted else "")),
-            names.in_cell(cell(problems.get(vote.instance, ""), "red")),
+            names.cell(_vote(vote, view.node), "green" if vote.granted else ""),
+            names.cell(problems.get(vote.instance, ""), "red"),
         )
     return table
 
@@ -70,7 +70,7 @@ def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableDat
     candidates = [node for node in view.nodes if name in node.priority]
     candidates.sort(
         key=lambda node: rank_key(
-            name, node.name, node.priority[name], ranks_last=_has_cron_fault(node, name)
+            name, node.name, node.priority[name], ranks_last=name in node.cron_fault_elections
         )
     )
     table = TableData(
@@ -83,14 +83,14 @@ def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableDat
     )
     for rank, node in enumerate(candidates, 1):
         leads, reason = node.name == election.leader, ineligibility_reason(view, election, node)
-        cron_fault = node.reason if _has_cron_fault(node, name) else ""
+        cron_fault = node.reason if name in node.cron_fault_elections else ""
         table.add_row(
             cell(str(rank)),
             names.node_cell(node.name, "bold" if node.name == view.node else ""),
             cell(str(node.priority[name])),
             cell(format_age(node.seen_ms_ago)),
             cell(*(("leads", "bold green") if leads else ("no", "yellow") if reason else ("yes", ""))),
-            names.in_cell(time_cell(("" if leads else reason) or cron_fault)),
+            names.cell(("" if leads else reason) or cron_fault),
         )
     return table
 
@@ -117,7 +117,7 @@ def transition_table(
             cell(leadership.cause or ("not yet" if is_ongoing else "")),
             cell("" if leadership.gap_ms is None else f"for {short_duration(leadership.gap_ms)}"),
             piped_only_cell(str(leadership.term)),
-            names.in_cell(time_cell(leadership.reason)),
+            names.cell(leadership.describe_end()),
         )
     return table
 
@@ -125,22 +125,21 @@ def transition_table(
 # Summary lines.
 
 
-def _leader_line(election: ElectionView) -> StyledText:
+def _leader_line(election: ElectionView, names: ShortNames) -> StyledText:
     if not election.leader:
         status = f"unknown: {election.unknown}" if election.unknown else "nobody leads"
         return cell(f"election {election.election}: {status}", "bold red")
-    return cell(
-        f"election {election.election}: {election.leader} leads with term {election.term}", "bold green"
-    )
+    text = Sentence(t"election {election.election}: {election.leader:node} leads with term {election.term}")
+    return names.cell(text, "bold green")
 
 
 def _describe_role(node: str, election: ElectionView) -> str:
     since = short_duration(election.since_ms)
     if election.role is ElectionRole.HOLDER:
-        return f"this node, {node}, has led it for {since}"
+        return Sentence(t"this node, {node:node}, has led it for {since}")
     role = "only an observer" if election.role is ElectionRole.OBSERVER else "a candidate"
-    reason = f": {election.reason}" if election.reason else ""
-    return f"this node, {node}, does not lead it; it has been {role} for {since}{reason}"
+    text = Sentence(t"this node, {node:node}, does not lead it; it has been {role} for {since}")
+    return join(": ", (text, election.reason))
 
 
 def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[str]:
@@ -164,12 +163,8 @@ def _describe_takeover(view: ClusterStatusView, election: ElectionView) -> list[
 
 def _vote(vote: ServerLeaseView, this_node: str) -> str:
     if vote.granted:
-        return f"for {this_node}"
-    return f"for {vote.holder}" if vote.state == "held" else ""
-
-
-def _has_cron_fault(node: NodeView, election: str) -> bool:
-    return mentions_cron_fault(node.reason, node.name, election)
+        return Sentence(t"for {this_node:node}")
+    return Sentence(t"for {vote.holder:node}") if vote.state == "held" else ""
 
 
 def ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: NodeView) -> str:
@@ -182,7 +177,7 @@ def ineligibility_reason(view: ClusterStatusView, election: ElectionView, node: 
         case NodeState.PAUSED | NodeState.UNFIT as state:
             # A pause's reason begins with "by USER".
             separator = " " if state is NodeState.PAUSED else ": "
-            return separator.join(filter(None, (state, node.reason)))
+            return join(separator, (state, node.reason))
         case NodeState.CUT_OFF:
             return "it cannot reach a majority of the Redis servers"
         case NodeState.SILENT:

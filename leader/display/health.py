@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from leader.base.plurals import MAX_LISTED_NAMES, format_count
 from leader.base.sanitize import printable
+from leader.base.sentence import Sentence
 from leader.base.snapshot import ClusterStatusView
 from leader.display.formatting import has_only_default
 from leader.display.short_names import ShortNames
@@ -63,7 +64,9 @@ def _healthy_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
     names_election = not (is_terminal and has_only_default(view.elections))
     led = [
         printable(f"{entry.election}: " if names_election else "")
-        + printable(f"{'this node' if entry.leader == view.node else entry.leader} leads")
+        + printable(
+            Sentence(t"this node leads" if entry.leader == view.node else t"{entry.leader:node} leads")
+        )
         for entry in view.elections
         if entry.leader
     ]
@@ -71,7 +74,7 @@ def _healthy_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
     parts = [*led[:MAX_LISTED_NAMES], *more, printable(view.verdict), verdict.reminders]
     if not is_terminal:
         yield parts
-    yield list(map(ShortNames.of(view).in_text, parts))
+    yield list(map(ShortNames.of(view).shorten, parts))
     yield f"{format_count(len(led), 'election')} with a leader", printable(view.verdict), verdict.reminders
     yield [verdict.reminders]
 
@@ -87,10 +90,10 @@ def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
         yield [*(_with_advice(each, each.text) for each in verdict_messages(verdict, fold=False)), reminders]
     messages = verdict_messages(verdict)
     texts = [each.terminal_text(view) if is_terminal else each.text for each in messages]
-    shorten = ShortNames.of(view).in_text
+    shorten = ShortNames.of(view).shorten
     advised = [_with_advice(message, text) for message, text in zip(messages, texts, strict=True)]
     if len(messages[0].details) == 1:  # the fault of the only server matters more than its remedy
-        cause = f"{texts[0]}: {messages[0].details[0]}"
+        cause = texts[0] + ": " + messages[0].details[0]
         yield [_with_advice(messages[0], cause), *advised[1:], reminders]
         texts[0] = advised[0] = cause
     if not is_terminal:
@@ -118,7 +121,7 @@ def _with_advice(message: VerdictMessage, text: str) -> str:
     """Append a problem's own advice or command. A general remedy would take the room of another problem."""
     if (problem := message.problem) is None:
         return text
-    advice = "" if problem.without_remedy() is problem else f"; {problem.advice}"
+    advice = "" if problem.without_remedy() is problem else "; " + problem.advice
     return text + printable(advice) + command_note(problem)
 
 

@@ -9,6 +9,7 @@ from dataclasses import asdict, replace
 
 from leader.base.clock import utc_iso
 from leader.base.sanitize import name_argument, printable
+from leader.base.sentence import Sentence
 from leader.display.formatting import DEFAULT_ELECTION, cell, short_duration
 from leader.display.job_list import (
     NARROW_NODE_CHARS,
@@ -96,7 +97,7 @@ def describe_run(name: str, run: JobRunSummary) -> str:
     verb = RESULT_VERBS.get(run.state, f"was {describe_state(run, {})}")
     code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""
     duration = "" if run.duration_ms is None else f" after {short_duration(run.duration_ms)}"
-    return f"{name} {verb} on {run.node}{code}{duration} (started {utc_iso(run.started_ms)})"
+    return Sentence(t"{name} {verb} on {run.node:node}{code}{duration} (started {run.started_ms:time})")
 
 
 def runs_of_job(job: JobStatus, notes: JobRunNotes, logged: Iterable[ListedRun]) -> list[ListedRun]:

@@ -1,21 +1,13 @@
 """A node's short name, state, style and reason, as every screen shows them."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
 from leader.base.sanitize import printable
-from leader.base.snapshot import (
-    MOVED_REASON,
-    REJECTED_REASON,
-    ClusterStatusView,
-    ElectionRole,
-    NodeFaultView,
-    NodeView,
-    node_details,
-)
+from leader.base.sentence import Sentence
+from leader.base.snapshot import ClusterStatusView, ElectionRole, NodeView
 from leader.display.formatting import NOTE_STYLE, cell, whole_duration
-from leader.display.local_time import with_local_times
 from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.model.cron_readiness import CronReadiness
@@ -116,20 +108,20 @@ def describe_nodes(view: ClusterStatusView) -> list[NodePresenter]:
 
     `unlisted_stopped_count` counts the other stopped nodes.
     """
-    names, details = ShortNames.of(view), node_details(view)
-    faults = {each.name: each for each in details.faults}
+    names = ShortNames.of(view)
+    live = {node.name for node in view.nodes if node.seen_ms_ago < view.lease_ms}
     led: dict[str, list[str]] = {}
     for election in view.elections:
         led.setdefault(election.leader, []).append(election.election)
     nodes = []
     for node in view.nodes:
-        state, reason = _find_state(view, node, faults.get(node.name) or NodeFaultView(node.name))
+        state, reason = _find_state(view, node, live)
         nodes.append(
             NodePresenter(
                 node.name,
                 names.node(node.name),
                 state,
-                printable(names.in_text(with_local_times(reason))),
+                reason and names.render(reason),
                 node.seen_ms_ago,
                 is_this_node=node.name == view.node,
                 led_elections=tuple(led.get(node.name, ())),
@@ -139,14 +131,13 @@ def describe_nodes(view: ClusterStatusView) -> list[NodePresenter]:
         )
     return nodes + [
         NodePresenter(each.name, names.node(each.name), NodeState.STOPPED, "", each.ms_ago)
-        for each in details.stopped
+        for each in view.stopped
     ]
 
 
 def unlisted_stopped_count(view: ClusterStatusView) -> int:
     """Return the number of stopped nodes that `describe_nodes` leaves out."""
-    details = node_details(view)
-    return max(0, details.stopped_count - len(details.stopped))
+    return max(0, view.stopped_count - len(view.stopped))
 
 
 def most_relevant(nodes: Sequence[NodePresenter], max_count: int) -> list[NodePresenter]:
@@ -194,32 +185,44 @@ def running_nodes(nodes: Iterable[NodePresenter]) -> list[NodePresenter]:
     return [node for node in nodes if node.state is not NodeState.STOPPED]
 
 
-def _find_state(view: ClusterStatusView, node: NodeView, faults: NodeFaultView) -> tuple[NodeState, str]:
+def _find_state(view: ClusterStatusView, node: NodeView, live: Container[str]) -> tuple[NodeState, str]:
     """Return a registered node's state and the reason for it."""
     if view.tolerates < 0:  # no entry can be read or written, not even this node's own
         if node.name != view.node:
             return NodeState.UNKNOWN, ""
         return (NodeState.PAUSED, node.reason) if node.paused else (NodeState.CUT_OFF, "")
-    if node.seen_ms_ago >= view.lease_ms:  # all else that it has published may be out of date
+    if node.name not in live:  # all else that it has published may be out of date
         return NodeState.SILENT, ""
-    has_full_disk = bool(faults.disk_fault) or faults.cron_fault == CronReadiness.NO_SPACE
-    disk_reason = f"its disk {faults.disk_fault}" if faults.disk_fault else node.reason
-    no_cron = CronReadiness.NO_DAEMON.describe(node.name, election="")
-    # The status has no fields for a rejection and a move, only these prefixes. Any other reason of a node
-    # that is neither paused nor unfit is about its cron.
-    checks = (
-        (node.reason.startswith(REJECTED_REASON), NodeState.REJECTED, node.reason),
-        (node.paused, NodeState.PAUSED, node.reason),
-        (node.reason.startswith(MOVED_REASON), NodeState.MOVED, node.reason),
-        (not node.fit, NodeState.UNFIT, node.reason),
-        (not node.sees_majority, NodeState.CUT_OFF, "it cannot reach a majority of the Redis servers"),
-        (faults.cron_fault == CronReadiness.NO_DAEMON, NodeState.NO_CRON, node.reason or no_cron),
-        (node.reason and faults.cron_fault != CronReadiness.NO_SPACE, NodeState.CRON_FAULT, node.reason),
-        (has_full_disk, NodeState.DISK_FULL, disk_reason),
-        (
-            faults.source,
-            NodeState.COPY,
-            f"cloned from {faults.source}, so it leads only if no other node can",
-        ),
-    )
-    return next(((state, reason) for applies, state, reason in checks if applies), (NodeState.READY, ""))
+    state = _worst_fault(node, is_live_copy=node.source in live)
+    return state, _explain(node, state)
+
+
+def _explain(node: NodeView, state: NodeState) -> str:
+    """Say why a live node has its state. Most reasons come from the node itself."""
+    match state:
+        case NodeState.CUT_OFF:
+            return "it cannot reach a majority of the Redis servers"
+        case NodeState.NO_CRON if not node.reason:  # only its inventory shows the fault
+            return CronReadiness.NO_DAEMON.describe(node.name, election="")
+        case NodeState.DISK_FULL if node.disk_fault:
+            return f"its disk {node.disk_fault}"
+        case NodeState.COPY:
+            return Sentence(t"cloned from {node.source:node}, so it leads only if no other node can")
+    return node.reason
+
+
+def _worst_fault(node: NodeView, *, is_live_copy: bool) -> NodeState:
+    """Return the first state that applies to a live node. A copy is a fault only while its source runs."""
+    was_disk_full = node.cron_fault == CronReadiness.NO_SPACE
+    faults = {
+        NodeState.REJECTED: node.is_rejected,
+        NodeState.PAUSED: node.paused,
+        NodeState.MOVED: node.is_moved,
+        NodeState.UNFIT: not node.fit,
+        NodeState.CUT_OFF: not node.sees_majority,
+        NodeState.NO_CRON: node.cron_fault == CronReadiness.NO_DAEMON,
+        NodeState.CRON_FAULT: node.cron_fault and not was_disk_full,
+        NodeState.DISK_FULL: node.disk_fault or was_disk_full,
+        NodeState.COPY: is_live_copy,
+    }
+    return next((state for state, applies in faults.items() if applies), NodeState.READY)

@@ -1,30 +1,32 @@
 """The safeguards as `leader status`, `top` and the page show them."""
 
+from leader.base.sentence import Sentence, join
 from leader.display.formatting import NOTE_STYLE, cell
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText, TableColumn, TableData
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 
 STATE_STYLES: dict[str, str] = {SafeguardState.ON: "green", SafeguardState.OFF: "yellow"}
 
 
-def safeguard_lines(report: SafeguardReport) -> list[StyledText]:
+def safeguard_lines(report: SafeguardReport, names: ShortNames) -> list[StyledText]:
     """Return one line that names the safeguards that are not off, and a sentence for each that is."""
     summary = summarize_states(report)
-    return [*([cell(summary)] if summary else []), *_off_lines(report)]
+    return [*([cell(summary)] if summary else []), *_off_lines(report, names)]
 
 
-def brief_safeguard_lines(report: SafeguardReport) -> list[StyledText]:
+def brief_safeguard_lines(report: SafeguardReport, names: ShortNames) -> list[StyledText]:
     """Return a line that counts the safeguards that are on, and a sentence for each that is off."""
     count = len(report.with_state(SafeguardState.ON))
     summary = f"{count or 'no'} {'safeguard is' if count == 1 else 'safeguards are'} on"
     if unknown := report.with_state(SafeguardState.UNKNOWN):
         summary += f"; unknown: {', '.join(safeguard.title for safeguard in unknown)}"
-    return [cell(summary), *_off_lines(report)]
+    return [cell(summary), *_off_lines(report, names)]
 
 
-def _off_lines(report: SafeguardReport) -> list[StyledText]:
+def _off_lines(report: SafeguardReport, names: ShortNames) -> list[StyledText]:
     return [
-        cell(safeguard.describe_with_remedy(), NOTE_STYLE)
+        names.cell(safeguard.describe_with_remedy(), NOTE_STYLE)
         for safeguard in report.with_state(SafeguardState.OFF)
     ]
 
@@ -39,13 +41,13 @@ def summarize_states(report: SafeguardReport) -> str:
     return f"safeguards {'; '.join(groups)}" if groups else ""
 
 
-def safeguard_table(report: SafeguardReport) -> TableData:
+def safeguard_table(report: SafeguardReport, names: ShortNames) -> TableData:
     """Build a table with a row for each safeguard, and another for each further reason."""
     table = TableData(TableColumn("SAFEGUARD"), TableColumn("STATE"), TableColumn("REASON", is_note=True))
     for safeguard in report.safeguards:
         name = cell(safeguard.title)._replace(piped_text=safeguard.name)
         state = cell(safeguard.state, STATE_STYLES.get(safeguard.state, "dim"))
-        notes = ["; ".join(filter(None, (reason.message, reason.remedy))) for reason in safeguard.reasons]
-        for note in notes or [""]:
-            table.add_row(name, state, cell(note))
+        notes = [join("; ", (reason.message, reason.remedy)) for reason in safeguard.reasons]
+        for note in notes or [Sentence()]:
+            table.add_row(name, state, names.cell(note))
     return table

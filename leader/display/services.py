@@ -3,27 +3,29 @@
 from collections.abc import Iterator, Sequence
 
 from leader.base.durations import format_duration
-from leader.base.plurals import list_names
-from leader.display.formatting import cell
+from leader.base.sentence import Sentence, join
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.model.services import FAILING_MARK_MS, ServiceState, ServiceStatus
 
 
-def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> Iterator[StyledText]:
+def service_lines(
+    services: Sequence[ServiceStatus], names: ShortNames, *, with_election: bool
+) -> Iterator[StyledText]:
     """Yield a line such as "service worker is running on web1; waiting on web2, web3" for each service."""
     for service in services:
         name = f"{service.name} of {service.election}" if with_election else service.name
-        parts = [f"service {name} {_describe_leader(service)}"]
+        parts = [f"service {name} " + _describe_leader(service)]
         states = filter(service.nodes_in_state, ServiceState)
         parts += (_describe_followers(service, state) for state in states)
-        yield cell("; ".join(parts), _style(service))
+        yield names.cell(join("; ", parts), _style(service))
 
 
-def brief_service(service: ServiceStatus) -> StyledText:
+def brief_service(service: ServiceStatus, names: ShortNames) -> StyledText:
     """Describe a service on its leader, and on other nodes only if it has failed there."""
     failing = service.nodes_in_state(ServiceState.FAILING)
-    elsewhere = f", {_describe_followers(service, ServiceState.FAILING)}" if failing else ""
-    return cell(f"{service.name} {_describe_leader(service)}{elsewhere}", _style(service))
+    elsewhere = ", " + _describe_followers(service, ServiceState.FAILING) if failing else ""
+    return names.cell(f"{service.name} " + _describe_leader(service) + elsewhere, _style(service))
 
 
 def _is_running(service: ServiceStatus) -> bool:
@@ -36,21 +38,23 @@ def _style(service: ServiceStatus) -> str:
 
 def _describe_followers(service: ServiceStatus, state: ServiceState) -> str:
     """Name the followers in a state. They start no service, so a failure dates from when they led."""
-    nodes = list_names(service.nodes_in_state(state))
+    nodes = service.nodes_in_state(state)
     if state is ServiceState.FAILING and (_is_running(service) or not service.leader):
-        return f"failed earlier on {nodes} (shown for {format_duration(FAILING_MARK_MS)})"
-    return f"{state} on {nodes}"
+        return Sentence(t"failed earlier on {nodes:nodes} (shown for {format_duration(FAILING_MARK_MS)})")
+    return Sentence(t"{state} on {nodes:nodes}")
 
 
 def _describe_leader(service: ServiceStatus) -> str:
     if not service.leader:
         return "has no leader"
     if not service.is_leader_reporting:
-        return f"may be running on {service.leader}, which reports no services"
+        return Sentence(t"may be running on {service.leader:node}, which reports no services")
     report = service.on_leader
     if report and report.is_ready_to_start:
-        return f"has not started yet on {service.leader}"
+        return Sentence(t"has not started yet on {service.leader:node}")
     if report and report.is_drained:
-        return f"is stopped by a drain on {service.leader}"
+        return Sentence(t"is stopped by a drain on {service.leader:node}")
     exit_code = f" (exit code {report.exit_code})" if report and report.exit_code is not None else ""
-    return f"is {report.state if report else ServiceState.ABSENT} on {service.leader}{exit_code}"
+    return Sentence(
+        t"is {report.state if report else ServiceState.ABSENT} on {service.leader:node}{exit_code}"
+    )

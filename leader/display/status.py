@@ -8,9 +8,8 @@ from collections.abc import Iterable, Mapping
 from leader.base.durations import format_duration
 from leader.base.plurals import format_server_share
 from leader.base.sanitize import printable
+from leader.base.sentence import Sentence, join, list_mentions
 from leader.base.snapshot import (
-    MOVED_REASON,
-    REJECTED_REASON,
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -30,7 +29,6 @@ from leader.display.formatting import (
     short_duration,
     short_version,
 )
-from leader.display.local_time import time_cell
 from leader.display.nodes import NodeState, is_observer
 from leader.display.servers import describe_server_states
 from leader.display.short_names import ShortNames
@@ -57,26 +55,28 @@ def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     A warning appears if this node is paused or fails its health check. Clock skew between nodes
     and a possibly mistyped cluster name also cause warnings.
     """
-    lines = [quorum_line(view)]
+    names, lines = ShortNames.of(view), [quorum_line(view)]
     if view.pause:
-        lines.append(time_cell(describe_pause(view.node, view.pause), "bold yellow"))
+        lines.append(names.cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
-        fault = "cannot lead" if view.unfit.startswith(MOVED_REASON) else "fails its health check"
-        lines.append(cell(f"this node, {view.node}, {fault}: {view.unfit}", "bold yellow"))
-    return [*map(ShortNames.of(view).in_cell, lines), *cluster_notes(view)]
+        fault = "cannot lead" if view.is_moved else "fails its health check"
+        lines.append(
+            names.cell(Sentence(t"this node, {view.node:node}, {fault}: {view.unfit}"), "bold yellow")
+        )
+    return [*lines, *cluster_notes(view)]
 
 
 def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
     """Return the warnings about clock skew and a possibly mistyped cluster name."""
     notes = []
     if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
-        notes.append(f"{skew}: their crontabs start jobs at different times, so synchronise them")
+        notes.append(skew + ": their crontabs start jobs at different times, so synchronise them")
     if others := ", ".join(view.other_clusters):
         notes.append(
             f"this node is alone in cluster {view.cluster}, and its Redis servers also serve {others}: "
             "if they belong together, set the same cluster name on every node"
         )
-    return [ShortNames.of(view).in_cell(cell(note, "yellow")) for note in notes]
+    return [ShortNames.of(view).cell(note, "yellow") for note in notes]
 
 
 def section(table: TableData) -> Iterable[OutputPart]:
@@ -90,11 +90,13 @@ def headline(view: ClusterStatusView) -> StyledText:
     It shows the cluster and node names, lease duration, pending configuration changes and software version.
     Only a pipe also gets the configuration's generation and the build number.
     """
-    start = f"cluster {view.cluster}, node {view.node}: lease {format_duration(view.lease_ms)}"
+    start = Sentence(t"cluster {view.cluster}, node {view.node:node}: lease {format_duration(view.lease_ms)}")
     changes = f" ({view.changes})" if view.changes else ""
-    text = f"{start}{changes}, leader {short_version(view.version, view.version)}"
+    text = ShortNames.of(view).render(
+        start + f"{changes}, leader {short_version(view.version, view.version)}"
+    )
     piped_text = f"{start}, generation {view.generation}{changes}, leader {view.version}"
-    return StyledText(printable(ShortNames.of(view).in_text(text)), piped_text=printable(piped_text))
+    return StyledText(text, piped_text=printable(piped_text))
 
 
 def quorum_line(view: ClusterStatusView) -> StyledText:
@@ -104,10 +106,10 @@ def quorum_line(view: ClusterStatusView) -> StyledText:
     elections have no leader.
     """
     servers = describe_servers(view) + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
-    if leaderless := list(describe_leaderless(view.elections)):
-        return cell("; ".join([servers, *leaderless]), "bold red")
+    leaderless = list(describe_leaderless(view.elections))
     has_spare = view.tolerates > 0 and not view.starting_servers()
-    return cell(servers, "bold red" if view.tolerates < 0 else "green" if has_spare else "yellow")
+    style = "bold red" if leaderless or view.tolerates < 0 else "green" if has_spare else "yellow"
+    return ShortNames.of(view).cell(join("; ", [servers, *leaderless]), style)
 
 
 def describe_servers(view: ClusterStatusView) -> str:
@@ -116,7 +118,7 @@ def describe_servers(view: ClusterStatusView) -> str:
     if not starting or view.tolerates < 0:
         return view.verdict
     share = format_server_share(sum(each.votes for each in view.instances), len(view.instances), "respond")
-    return f"{share}; {', '.join(starting)} cannot vote yet"
+    return Sentence(t"{share}; {list_mentions('server', starting, len(starting))} cannot vote yet")
 
 
 def describe_pause(node: str, pause: NodePauseView) -> str:
@@ -125,7 +127,7 @@ def describe_pause(node: str, pause: NodePauseView) -> str:
     if pause.remaining_ms is not None:
         left = f"for {short_duration(pause.remaining_ms)} more, or {left}"
     reason = f": {pause.reason}" if pause.reason else ""
-    return f"this node, {node}, was paused by {pause.by} at {pause.since} {left}{reason}"
+    return Sentence(t"this node, {node:node}, was paused by {pause.by} at {pause.since:time} {left}{reason}")
 
 
 def election_table(view: ClusterStatusView) -> TableData:
@@ -148,14 +150,14 @@ def election_table(view: ClusterStatusView) -> TableData:
             role_cell(election.role),
             cell(short_duration(election.since_ms)),
             cell(short_duration(election.remaining_ms) if election.role is ElectionRole.HOLDER else ""),
-            names.in_cell(time_cell(remark(election))),
+            names.cell(remark(election)),
         )
     return table
 
 
 def remark(election: ElectionView) -> str:
     """Explain why this node is not the leader; return "" if it is simply because another node leads."""
-    return "" if election.reason == f"{election.leader} leads" else election.reason
+    return election.obstacle if election.leader else election.reason
 
 
 def instance_table(view: ClusterStatusView) -> TableData:
@@ -179,7 +181,7 @@ def instance_table(view: ClusterStatusView) -> TableData:
             cell(_round_trip(instance.round_trip_p99_ms)),
             cell(format_age(instance.answered_ms_ago)),
             cell(instance.server),
-            names.in_cell(cell(instance.problem, "red")),
+            names.cell(instance.problem, "red"),
         )
     return table
 
@@ -224,7 +226,7 @@ def node_state(node: NodeView, lease_ms: int) -> NodeState:
 
     Scripts rely on these values in the piped table's STATE. The screens show more, from `describe_nodes`.
     """
-    if node.reason.startswith(REJECTED_REASON) and node.seen_ms_ago < lease_ms:
+    if node.is_rejected and node.seen_ms_ago < lease_ms:
         return NodeState.REJECTED
     # A replica that is killed during its stop leaves a pause behind, which nobody can end.
     if node.paused and (node.seen_ms_ago < lease_ms or not node.sees_majority):

@@ -44,11 +44,10 @@ def terminal_status(
     view, (width, height) = verdict.view, size
     if verdict.is_pending:
         return [*verdict_lines(verdict), *_footer(verdict, None, width)]
-    names = ShortNames.of(view)
     heading: list[OutputPart] = [*verdict_lines(verdict), *_drain_lines(verdict), BLANK]
     heading += cluster_summary(verdict, leaderships, width)
-    heading += map(names.in_cell, service_lines(services, with_election=len(view.elections) > 1))
-    footer = list(map(names.in_cell, _footer(verdict, safeguards, width)))
+    heading += service_lines(services, ShortNames.of(view), with_election=len(view.elections) > 1)
+    footer = _footer(verdict, safeguards, width)
     if not jobs:
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
@@ -80,7 +79,7 @@ def _count_lines(parts: Sequence[OutputPart], width: int) -> int:
 def _footer(verdict: Verdict, safeguards: SafeguardReport | None, width: int) -> list[StyledText]:
     """Return the safeguards that are off, followed by what nobody has to act on."""
     view = verdict.view
-    summary, *off_lines = brief_safeguard_lines(safeguards) if safeguards else [BLANK]
+    summary, *off_lines = brief_safeguard_lines(safeguards, ShortNames.of(view)) if safeguards else [BLANK]
     lease = f"lease {format_duration(view.lease_ms)}" + (f" ({view.changes})" if view.changes else "")
     facts = list(filter(None, (summary.text, f"{lease}; leader {short_version(view.version, view.version)}")))
     lines = [joined] if len(joined := "; ".join(facts)) <= width else facts
@@ -102,7 +101,7 @@ def piped_status(
         lines.append(cell(verdict.reminders, NOTE_STYLE))
     lines += _drain_lines(verdict)
     if safeguards is not None:
-        lines += safeguard_lines(safeguards)
+        lines += safeguard_lines(safeguards, ShortNames.of(verdict.view))
     return [
         *status_report(verdict.view),
         *((BLANK, *lines) if lines else ()),

@@ -1,6 +1,5 @@
 """The sentences and colours in which the screens show a verdict."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import groupby
@@ -9,9 +8,9 @@ from typing import NamedTuple
 from leader.base.durations import parse_duration_ms
 from leader.base.plurals import MAX_LISTED_NAMES, format_count
 from leader.base.sanitize import printable
+from leader.base.sentence import reword
 from leader.base.snapshot import ClusterStatusView
 from leader.display.formatting import (
-    DEFAULT_ELECTION,
     NO_MAJORITY_CONSEQUENCE,
     NOTE_STYLE,
     cell,
@@ -19,7 +18,6 @@ from leader.display.formatting import (
     has_only_default,
     short_duration,
 )
-from leader.display.local_time import with_local_times
 from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.problems.kinds import ProblemKind
@@ -32,9 +30,6 @@ SEVERITY_COLOURS = {
     NagiosCheckSeverity.CRITICAL: "red",
     NagiosCheckSeverity.UNKNOWN: "",
 }
-
-SLOW_RUN_LIMIT = r"(: still .+ after )((?:\d{1,4}(?:ms|[dhms]))+)"
-"""The limit in the message of `describe_slow_run`. The JSON of a problem has no field for it."""
 
 
 class VerdictMessage(NamedTuple):
@@ -61,10 +56,9 @@ class VerdictMessage(NamedTuple):
         if self.problem and self.problem.kind == ProblemKind.SERVER_DOWN:
             # Its note counts the remaining nodes and servers, which every screen shows below it.
             text = printable(replace(self.problem.without_remedy(), note="").message)
-        text = ShortNames.of(view).in_text(with_local_times(text))
-        if self.problem and self.problem.kind == ProblemKind.NO_LEADER and has_only_default(view.elections):
-            return text.replace(f" {DEFAULT_ELECTION}", "", 1)
-        return text
+        if has_only_default(view.elections):
+            text = reword(text, election=lambda _name: "")
+        return ShortNames.of(view).render(text)
 
 
 def verdict_messages(
@@ -108,7 +102,7 @@ def verdict_lines(verdict: Verdict) -> Iterator[StyledText]:
         # The remedies of one kind differ mostly in a name, and would push the tables off the screen.
         if message.problem and message.problem.key[0] not in advised_kinds:
             advised_kinds.add(message.problem.key[0])
-            yield names.in_cell(StyledText(f"  do: {message.remedy}"))
+            yield names.cell("  do: " + message.remedy)
     if verdict.reminders:
         yield cell(verdict.reminders, NOTE_STYLE)
 
@@ -119,7 +113,7 @@ def message_lines(message: VerdictMessage, view: ClusterStatusView) -> Iterator[
         yield StyledText(f"  {message.text}", NOTE_STYLE)
         return
     yield StyledText(f"- {message.terminal_text(view)}", message.style, f"- {message.text}")
-    yield from (ShortNames.of(view).in_cell(StyledText(f"  {detail}")) for detail in message.details)
+    yield from (ShortNames.of(view).cell("  " + detail) for detail in message.details)
 
 
 def describe_problem(problem: Problem, now_ms: int) -> str:
@@ -140,7 +134,7 @@ def _describe_fault(problem: Problem, now_ms: int) -> str:
     location = f" ({notes})" if notes else ""
     if problem.kind == ProblemKind.NO_MAJORITY:
         problem = replace(problem, fault=problem.fault + NO_MAJORITY_CONSEQUENCE)
-    return printable(f"{'job ' if problem.job else ''}{current_message(problem, now_ms)}{age}{location}")
+    return printable(("job " if problem.job else "") + current_message(problem, now_ms) + age + location)
 
 
 def current_message(problem: Problem, now_ms: int) -> str:
@@ -150,9 +144,8 @@ def current_message(problem: Problem, now_ms: int) -> str:
     running after 30s" would mislead. The run passed that limit at `at_ms`, which gives its present age.
     """
 
-    def with_age(found: re.Match[str]) -> str:
-        age_ms = parse_duration_ms(found[2]) + max(0, now_ms - problem.at_ms)
-        return f"{found[1]}{short_duration(age_ms)}, expected within {found[2]}"
+    def with_age(limit: str) -> str:
+        age_ms = parse_duration_ms(limit) + max(0, now_ms - problem.at_ms)
+        return f"{short_duration(age_ms)}, expected within {limit}"
 
-    message = problem.for_screen().message
-    return re.sub(SLOW_RUN_LIMIT, with_age, message) if problem.kind == ProblemKind.SLOW else message
+    return reword(problem.for_screen().message, limit=with_age)

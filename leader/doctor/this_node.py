@@ -9,8 +9,7 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.snapshot import (
-    MOVED_REASON,
-    NO_LEADER_YET,
+    WAITING_FOR_LEASE,
     ClusterStatusView,
     LeadershipHistoryView,
     NodeView,
@@ -128,7 +127,7 @@ def _leaderless(view: ClusterStatusView) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             FindingSeverity.CRITICAL,
             "agent-leaderless",
-            f"nobody leads {election.election}: {reason or election.reason.removeprefix(NO_LEADER_YET)}",
+            f"nobody leads {election.election}: {reason or election.obstacle or WAITING_FOR_LEASE}",
             "its jobs run on no node meanwhile",
             "fix that on one of them; `leader resume` ends a pause"
             if reason
@@ -168,7 +167,7 @@ def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
             "it cannot lead until it is resumed",
             "leader resume",
         )
-    if view.unfit and not view.unfit.startswith(MOVED_REASON):  # a move is among the agent's problems
+    if view.unfit and not view.is_moved:  # a move is among the agent's problems
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "agent-unfit",

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
+from leader.base.sentence import Sentence
 from leader.election.rules.events import EligibilityChanged, LeadershipEndCause
 
 CAUSE_PRIORITY = (
@@ -33,6 +34,7 @@ class EligibilityTracker:
         """
         self._feed = feed
         self._reasons: dict[LeadershipEndCause, str] = {}
+        self._unchecked: set[LeadershipEndCause] = set()
 
     @property
     def reasons(self) -> Mapping[LeadershipEndCause, str]:
@@ -40,13 +42,24 @@ class EligibilityTracker:
         return self._reasons
 
     @property
+    def unhealthy_cause(self) -> LeadershipEndCause | None:
+        """The cause for which this node is unhealthy, or None."""
+        causes = LeadershipEndCause.MOVED, LeadershipEndCause.UNFIT, LeadershipEndCause.UNGUARDED
+        return next((cause for cause in causes if cause in self._reasons), None)
+
+    @property
     def unhealthy_reason(self) -> str:
         """The reason why this node is unhealthy, or an empty string."""
-        causes = LeadershipEndCause.MOVED, LeadershipEndCause.UNFIT, LeadershipEndCause.UNGUARDED
-        return next((self._reasons[cause] for cause in causes if cause in self._reasons), "")
+        return self._reasons[self.unhealthy_cause] if self.unhealthy_cause else ""
 
-    def forbid(self, cause: LeadershipEndCause, reason: str) -> None:
+    @property
+    def awaits_first_check(self) -> bool:
+        """Whether the `unhealthy_cause` has not been checked since the start, and so may not apply."""
+        return self.unhealthy_cause in self._unchecked
+
+    def forbid(self, cause: LeadershipEndCause, reason: str, *, is_checked: bool = True) -> None:
         """Withdraw this node from all elections, handing over its leaderships."""
+        self._unchecked = self._unchecked - {cause} if is_checked else self._unchecked | {cause}
         if self._reasons.get(cause) != reason:
             self._reasons[cause] = reason
             self._publish()
@@ -59,7 +72,7 @@ class EligibilityTracker:
     def _publish(self) -> None:
         for cause in CAUSE_PRIORITY:
             if cause in self._reasons:
-                reason = REASON_PREFIXES[cause] + self._reasons[cause]
+                reason = Sentence(REASON_PREFIXES[cause], self._reasons[cause])
                 end_cause = LeadershipEndCause.UNFIT if cause is LeadershipEndCause.MOVED else cause
                 self._feed(EligibilityChanged(allowed=False, reason=reason, cause=end_cause))
                 return

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import assert_never
 
 from leader.base.durations import MILLISECOND_NS
+from leader.base.sentence import Sentence
 from leader.base.snapshot import NO_MAJORITY_SEEN, LeadershipStatus
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
@@ -33,18 +34,19 @@ def describe_conflict(barred: LeaseClaimsBlocked, cluster: str) -> str:
     """Describe the configuration conflict that keeps this node from becoming leader, and its fix."""
     match barred.reason:
         case LeaseClaimBlockReason.OTHER_CONFIGURATION if barred.may_have_moved:
-            return (
-                f"Redis server {barred.instance} has a different server list, written by node {barred.node}: "
-                f"{moved_server_remedy(cluster)}; otherwise correct this node's list"
+            return Sentence(
+                t"Redis server {barred.instance:server} has a different server list, written by node "
+                t"{barred.node:node}: {moved_server_remedy(cluster)}; otherwise correct this node's list"
             )
         case LeaseClaimBlockReason.OTHER_CONFIGURATION:
-            return (
-                f"Redis server {barred.instance} has a different server list, lease or generation, "
-                "written by node "
-                f"{barred.node}: compare with `leader quorum`; `leader doctor` names the fix"
+            return Sentence(
+                t"Redis server {barred.instance:server} has a different server list, lease or generation, "
+                t"written by node {barred.node:node}: "
+                t"compare with `leader quorum`; `leader doctor` names the fix"
             )
         case LeaseClaimBlockReason.TWO_SERVERS:
-            return f"{barred.instance} is a different Redis server on another node: check its address on both"
+            advice = "check its address on both"
+            return Sentence(t"{barred.instance:server} is a different Redis server on another node: {advice}")
         case _:
             assert_never(barred.reason)
 

@@ -17,9 +17,10 @@ class FaultText:
         return bool(self.fault)
 
     def __str__(self) -> str:
-        cause = f": {self.cause}" if self.cause else ""
-        note = f" ({self.note})" if self.note else ""
-        advice = f"; {self.advice}" if self.advice else ""
+        """Join the parts with `+`, which keeps the marks of a `Sentence`."""
+        cause = ": " + self.cause if self.cause else ""
+        note = " (" + self.note + ")" if self.note else ""
+        advice = "; " + self.advice if self.advice else ""
         return self.fault + cause + note + advice
 
 

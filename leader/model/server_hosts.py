@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 
 from leader.base.immutable import immutable
-from leader.base.plurals import list_names
+from leader.base.sentence import Sentence, list_mentions
 from leader.model.faults import FaultText
 
 START_UNIT = "systemctl start leader-redis"
@@ -32,29 +32,31 @@ class ServerHosts:
     def title(self, *servers: str) -> str:
         """Return what a sentence calls these servers. It uses their names if any node is unknown."""
         noun, nodes = "Redis server" if len(servers) == 1 else "Redis servers", self._list_nodes(servers)
-        return f"the {noun} on {nodes}" if nodes else f"{noun} {list_names(servers)}"
+        return Sentence(t"the {noun} on {nodes}" if nodes else t"{noun} {servers:servers}")
 
     def start_advice(self, *servers: str) -> str:
         """Say how to start these servers; return "" if nothing is known about them."""
         nodes = self._list_nodes(servers)
-        place = nodes or ("its machine" if len(servers) == 1 else f"the machines of {list_names(servers)}")
+        place = nodes or Sentence(
+            "its machine" if len(servers) == 1 else t"the machines of {servers:servers}"
+        )
         if self.launcher is ServerLauncher.SYSTEMD:
-            return f"run on {place}: {START_UNIT}"
+            return Sentence(t"run on {place}: {START_UNIT}")
         if self.launcher is ServerLauncher.COMMAND:
-            return f"start `leader redis`, or its container, on {place}"
-        return f"start Redis on {nodes}" if nodes else ""
+            return Sentence(t"start `leader redis`, or its container, on {place}")
+        return Sentence(t"start Redis on {nodes}") if nodes else ""
 
     def silence_advice(self, server: str) -> str:
         """Say what to check if a node's server does not respond; return "" if its node is unknown."""
         if not (node := self.nodes.get(server)):
             return ""
         if self.launcher is ServerLauncher.SYSTEMD:
-            return f"check the network to {node}, and run there: systemctl status leader-redis"
-        return f"check the network to {node}, and that Redis runs there"
+            return Sentence(t"check the network to {node:node}, and run there: systemctl status leader-redis")
+        return Sentence(t"check the network to {node:node}, and that Redis runs there")
 
     def _list_nodes(self, servers: Sequence[str]) -> str:
         nodes = [self.nodes.get(server, "") for server in servers]
-        return list_names(nodes) if all(nodes) else ""
+        return list_mentions("node", nodes) if all(nodes) else ""
 
 
 @immutable

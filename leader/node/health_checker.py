@@ -13,7 +13,8 @@ from leader.base import subprocesses
 from leader.base.durations import MINUTE_MS, SECOND_MS
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import run_in_thread
-from leader.base.snapshot import FIRST_CHECK_PENDING, HostResourceUsage
+from leader.base.snapshot import HostResourceUsage
+from leader.base.stored_reasons import FIRST_CHECK_PENDING
 from leader.config.model import HealthCheckConfig
 from leader.config.redaction import redact_command, redact_urls
 from leader.election.eligibility import EligibilityTracker
@@ -82,7 +83,7 @@ class HealthChecker:
     def start(self) -> None:
         """Keep this node out of elections until its first health check, if one is configured."""
         if self._limits.has_checks and self._state.healthy is None:
-            self._eligibility.forbid(LeadershipEndCause.UNFIT, FIRST_CHECK_PENDING)
+            self._eligibility.forbid(LeadershipEndCause.UNFIT, FIRST_CHECK_PENDING, is_checked=False)
 
     async def run(self) -> None:
         """Run health checks at the configured interval until cancelled."""

@@ -152,6 +152,7 @@ class NodeRegistryEntryBuilder:
         # A node that has never read the alerts raises none, so the others must choose another sender.
         can_send = self.records.has_synced or not is_sync_failing
         unhealthy_reason = describe_unfitness(self.eligibility, self.electors.values(), now)
+        cause = None if LeadershipEndCause.PAUSED in forbidden else self.eligibility.unhealthy_cause
         return NodeRegistryEntry(
             node=self.config.node.name,
             version=__version__,
@@ -166,6 +167,8 @@ class NodeRegistryEntryBuilder:
             paused=LeadershipEndCause.PAUSED in forbidden,
             fit=not unhealthy_reason,
             reason=forbidden.get(LeadershipEndCause.PAUSED, unhealthy_reason),
+            is_moved=cause is LeadershipEndCause.MOVED,
+            awaits_health_check=cause is LeadershipEndCause.UNFIT and self.eligibility.awaits_first_check,
             vitals=self._recent_vitals(now),
             sees_majority=quorum_voters(self.config.quorum).spare_votes(
                 worker.name for worker in (*responding, *untried)

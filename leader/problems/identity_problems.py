@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.base.plurals import list_names, names_are
+from leader.base.sentence import Sentence, nodes_are
 from leader.model.cluster_state import ClusterState
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
@@ -16,7 +16,10 @@ def identity_problems(state: ClusterState) -> Iterator[Problem]:
         if state.conditions_of(node).has_namesake:
             advice = "give each machine its own name, with `leader config set node.name NAME` or LEADER_NODE"
             yield Problem(
-                ProblemKind.NODE_TWIN, f"two agents run under the name {node}", advice=advice, node=node
+                ProblemKind.NODE_TWIN,
+                Sentence(t"two agents run under the name {node:node}"),
+                advice=advice,
+                node=node,
             )
 
 
@@ -29,9 +32,13 @@ def _moved_nodes(state: ClusterState) -> Iterator[Problem]:
     nodes, others = tuple(rivals), sorted(frozenset().union(*rivals.values()))
     yield Problem(
         ProblemKind.MOVED,
-        f"{list_names(nodes)} moved to another cluster name, database or list of servers, and cannot lead",
-        cause=f"the former cluster still runs on {list_names(others)}",
-        advice=f"finish or undo the move; if two clusters are meant, run on {nodes[0]}: leader resume",
+        Sentence(
+            t"{nodes:nodes} moved to another cluster name, database or list of servers, and cannot lead"
+        ),
+        cause=Sentence(t"the former cluster still runs on {others:nodes}"),
+        advice=Sentence(
+            t"finish or undo the move; if two clusters are meant, run on {nodes[0]:node}: leader resume"
+        ),
         nodes=nodes,
     )
 
@@ -44,7 +51,7 @@ def _copies(state: ClusterState) -> Iterator[Problem]:
     for source, nodes in copies.items():
         yield Problem(
             ProblemKind.COPY,
-            f"{names_are(nodes)} cloned from {source}",
+            Sentence(t"{nodes_are(nodes)} cloned from {source:node}"),
             note="a clone leads only if no other node can",
             advice="if it belongs to this cluster, run there: leader resume; otherwise stop its agent",
             subject=source,

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from leader.base.capacity import MAX_LINES
 from leader.base.sanitize import name_argument
+from leader.base.sentence import fill
 from leader.model.cron_readiness import CronReadiness, NodeCronReadinessFault
 from leader.model.inventory import CrontabIssue, IncompleteScanReason
 
@@ -19,14 +20,14 @@ INCIDENT_REMEDY = (
 JOB_LIMIT_REMEDY = "combine some jobs, or give them a cluster of their own"
 TIME_ZONE_REMEDY = "set the same zone on every node (timedatectl set-timezone ZONE), and restart cron"
 CRON_REMEDIES = {
-    CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",
-    CronReadiness.NO_DAEMON: "start cron on {node}",
+    CronReadiness.NO_LINES: "install the other nodes' crontab on {node:node}",
+    CronReadiness.NO_DAEMON: "start cron on {node:node}",
     CronReadiness.NO_COMMAND: (
-        "on {node}, restore the leader command that cron calls, and let the lines' users read its files; "
-        "after a new installation, restart the agent"
+        "on {node:node}, restore the leader command that cron calls, and let the lines' users read its "
+        "files; after a new installation, restart the agent"
     ),
-    CronReadiness.NO_SPACE: "free up space on {node}",
-    CronReadiness.SILENT: "on {node}, read cron's log, check for {causes}, and restart cron",
+    CronReadiness.NO_SPACE: "free up space on {node:node}",
+    CronReadiness.SILENT: "on {node:node}, read cron's log, check for {causes}, and restart cron",
 }
 SCAN_REMEDIES: Mapping[str, str] = {
     IncompleteScanReason.UNREADABLE: (
@@ -50,10 +51,10 @@ SCAN_REMEDIES: Mapping[str, str] = {
 def cron_remedy(fault: NodeCronReadinessFault, *, is_selinux_enforcing: bool = False) -> str:
     """Say how to let a node's cron start jobs again. A leader that is stuck can also hand over."""
     causes = "a denial by SELinux or an expired account" if is_selinux_enforcing else "an expired account"
-    remedy = CRON_REMEDIES.get(fault.state, "check cron on {node}").format(node=fault.node, causes=causes)
+    remedy = fill(CRON_REMEDIES.get(fault.state, "check cron on {node:node}"), node=fault.node, causes=causes)
     if fault.blocker is None:
         return remedy
-    return f"{remedy}; or run `leader step-down {name_argument(fault.election)}` there"
+    return remedy + f"; or run `leader step-down {name_argument(fault.election)}` there"
 
 
 def scan_remedy(issue: CrontabIssue) -> str:

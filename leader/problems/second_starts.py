@@ -22,6 +22,7 @@ from dataclasses import replace
 from itertools import permutations
 from typing import NamedTuple
 
+from leader.base.sentence import Sentence, join
 from leader.model.cluster_state import ClusterState
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import FINISHED_STATES
@@ -52,9 +53,11 @@ def second_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
         return None
     split = max(run.split for run in doubled)
     first, *later = sorted((run for run in doubled if run.split == split), key=lambda run: run.new.tick_ms)
-    nodes = " and on ".join(dict.fromkeys((first.old.node, first.new.node)))
+    places = (Sentence(t"on {node:node}") for node in dict.fromkeys((first.old.node, first.new.node)))
     return replace(
-        job_problem(state, job, first.new, ProblemKind.SECOND_START, f"started twice, on {nodes}"),
+        job_problem(
+            state, job, first.new, ProblemKind.SECOND_START, "started twice, " + join(" and ", places)
+        ),
         subject=split,
         detail=f"so did {len(later)} more of its runs" if later else "",
         at_ms=min(first.old.tick_ms, first.new.tick_ms),

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.base.plurals import list_names, names_are
+from leader.base.sentence import Sentence, join, nodes_are
 from leader.base.snapshot import NodeView, RedisServerView
 from leader.model.cluster_state import ClusterState
 from leader.model.server_hosts import START_UNIT, ServerFault, ServerLauncher
@@ -15,7 +15,7 @@ def server_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield a problem for each Redis server that has no vote, or none yet."""
     yield from (_lost_server(state, server) for server in state.view.instances if not server.votes)
     for name in state.view.starting_servers():
-        fault = f"{state.server_hosts.title(name)} cannot vote yet"
+        fault = state.server_hosts.title(name) + " cannot vote yet"
         yield Problem(ProblemKind.SERVER_STARTING, fault, advice="wait up to two leases", subject=name)
 
 
@@ -27,12 +27,12 @@ def majority_remedy(state: ClusterState) -> str:
     for name, fault in faults.items():
         if fault.advice and not fault.is_down:
             is_common = all(other.advice == fault.advice for other in faults.values())
-            return fault.advice if is_common else f"for {hosts.title(name)}: {fault.advice}"
+            return fault.advice if is_common else Sentence(t"for {hosts.title(name)}: {fault.advice}")
     if not faults:
         return ""
     start = hosts.start_advice(*faults) if all(fault.is_stopped for fault in faults.values()) else ""
     # This node cannot tell a dead machine from a broken network, so the other advice fits both.
-    return start or f"restore access to {hosts.title(*faults)}"
+    return start or "restore access to " + hosts.title(*faults)
 
 
 def _fault_of(state: ClusterState, server: RedisServerView) -> ServerFault:
@@ -41,7 +41,7 @@ def _fault_of(state: ClusterState, server: RedisServerView) -> ServerFault:
     if server.problem:  # a report that is derived from the agent's status has only this sentence
         return ServerFault(server.problem)
     hosts = state.server_hosts
-    silence = f"{hosts.title(server.name)} has not responded within the last lease"
+    silence = hosts.title(server.name) + " has not responded within the last lease"
     return ServerFault(silence, advice=hosts.silence_advice(server.name), is_silent=True)
 
 
@@ -50,16 +50,16 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
     if not nodes:
         return Problem(ProblemKind.SERVER_DOWN, fault.fault, advice=fault.advice, subject=server.name)
     host = state.server_hosts.nodes.get(server.name)
-    text, remedy = f"{names_are(nodes)} down, and {fault.fault}", fault.advice
+    text, remedy = Sentence(t"{nodes_are(nodes)} down, and {fault.fault}"), fault.advice
     if fault.is_down and nodes == [host]:
-        text = f"{host} and its Redis server are down"
+        text = Sentence(t"{host:node} and its Redis server are down")
     # The advice about the server would not help a machine that is down.
     if fault.is_silent and (host is None or host in nodes):
-        remedy = f"start the machine {host or nodes[0]}, or check its network"
+        remedy = Sentence(t"start the machine {host or nodes[0]:node}, or check its network")
     elif fault.is_stopped and host in nodes and state.server_hosts.launcher is ServerLauncher.SYSTEMD:
-        remedy = f"run on {host}: {START_UNIT} leader"
+        remedy = Sentence(t"run on {host:node}: {START_UNIT} leader")
     elif others := [node for node in nodes if node != host]:
-        remedy = "; ".join(filter(None, (remedy, f"check {list_names(others)}")))
+        remedy = join("; ", (remedy, Sentence(t"check {others:nodes}")))
     return Problem(
         ProblemKind.SERVER_DOWN,
         text,

@@ -2,8 +2,10 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+lazy from string.templatelib import Template
 
 from leader.base.plurals import list_names
+from leader.base.sentence import Sentence
 from leader.model.cluster_state import ClusterState
 from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, ServiceStatus
 from leader.problems.kinds import ProblemKind, properties_of
@@ -24,28 +26,27 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
     down = [(service, own) for service in state.services if (own := service.on_leader) and own.is_down]
     for service, report in down:
         others = [each.name for each, _ in down if each.election == service.election and each is not service]
-        remedy = f"read the service's log on {service.leader}"
-        if report.state is ServiceState.ABSENT:
-            cause = f"the leader {service.leader} has no `leader run` for it"
-            remedy = f"start the service's unit or container on {service.leader}"
-        elif report.leftover:
-            cause = f"a drain stopped it on {service.leader}, but its process {report.leftover} has not ended"
-            remedy = f"end process {report.leftover} on {service.leader}"
-        elif report.is_drained:
-            cause = f"a drain on {service.leader} has stopped it, and has not finished"
-            remedy = f"wait for the drain, or run on {service.leader}: leader resume"
-        else:
-            cause = f"it fails on {service.leader}{_describe_exit(report)}"
+        cause, remedy = _explain_outage(report, service.leader)
         advice = ""
-        if report.blocker in BLOCKERS:  # a newer release may have other reasons
-            advice = f"{service.leader} still leads {service.election} because {BLOCKERS[report.blocker]}"
+        if blocker := BLOCKERS.get(report.blocker):  # a newer release may have other reasons
+            advice = Sentence(t"{service.leader:node} still leads {service.election} because {blocker}")
         detail = f"also down: {list_names(others)}" if others else ""
-        yield replace(
-            _problem(ProblemKind.SERVICE_DOWN, service, "is down", cause),
-            advice=advice,
-            detail=detail,
-            own_remedy=remedy,
-        )
+        problem = _problem(ProblemKind.SERVICE_DOWN, service, t"is down", cause)
+        yield replace(problem, advice=advice, detail=detail, own_remedy=Sentence(remedy))
+
+
+def _explain_outage(report: ServiceReport, leader: str) -> tuple[Template, Template]:
+    """Return why a service is down on its leader, and the remedy."""
+    if report.state is ServiceState.ABSENT:
+        cause = t"the leader {leader:node} has no `leader run` for it"
+        return cause, t"start the service's unit or container on {leader:node}"
+    if report.leftover:
+        cause = t"a drain stopped it on {leader:node}, but its process {report.leftover} has not ended"
+        return cause, t"end process {report.leftover} on {leader:node}"
+    if report.is_drained:
+        cause = t"a drain on {leader:node} has stopped it, and has not finished"
+        return cause, t"wait for the drain, or run on {leader:node}: leader resume"
+    return t"it fails on {leader:node}{_describe_exit(report)}", t"read the service's log on {leader:node}"
 
 
 def crashed_block_problems(state: ClusterState) -> Iterator[Problem]:
@@ -56,8 +57,10 @@ def crashed_block_problems(state: ClusterState) -> Iterator[Problem]:
     for entry in state.view.elections:
         waiting = {*state.conditions_of(node).waiting_blocks for node in state.alive if node != entry.leader}
         if entry.election in waiting and entry.election in state.conditions_of(entry.leader).crashed_blocks:
-            fault = f"a program runs nowhere: its run_while_leader block has crashed on {entry.leader}"
-            yield Problem(ProblemKind.BLOCK_CRASHED, fault, election=entry.election, node=entry.leader)
+            fault = t"a program runs nowhere: its run_while_leader block has crashed on {entry.leader:node}"
+            yield Problem(
+                ProblemKind.BLOCK_CRASHED, Sentence(fault), election=entry.election, node=entry.leader
+            )
 
 
 def service_moves(state: ClusterState) -> list[Problem]:
@@ -71,8 +74,8 @@ def service_moves(state: ClusterState) -> list[Problem]:
         if failed := service.nodes_in_state(ServiceState.FAILING):
             node = max(failed, key=lambda node: service.nodes[node].failed_ms)
             report = service.nodes[node]
-            cause = f"it failed on {node}{_describe_exit(report)}"
-            move = _problem(ProblemKind.SERVICE_MOVED, service, f"moved to {service.leader}", cause)
+            cause = t"it failed on {node:node}{_describe_exit(report)}"
+            move = _problem(ProblemKind.SERVICE_MOVED, service, t"moved to {service.leader:node}", cause)
             moves.append(replace(move, at_ms=report.failed_ms))
     moves.sort(key=lambda move: -move.at_ms)
     return moves[: properties_of(ProblemKind.SERVICE_MOVED).max_alerts]
@@ -100,8 +103,8 @@ def _describe_exit(report: ServiceReport) -> str:
     return " without starting" if report.exit_code is None else f" with exit code {report.exit_code}"
 
 
-def _problem(kind: str, service: ServiceStatus, outcome: str, cause: str) -> Problem:
-    fault = f"service {service.name} {outcome}"
+def _problem(kind: str, service: ServiceStatus, outcome: Template, cause: Template) -> Problem:
+    fault, node = Sentence(f"service {service.name} ", outcome), service.leader
     return Problem(
-        kind, fault, cause=cause, election=service.election, node=service.leader, subject=service.name
+        kind, fault, cause=Sentence(cause), election=service.election, node=node, subject=service.name
     )

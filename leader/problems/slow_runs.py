@@ -4,6 +4,7 @@ The default is at least a day. With an hour, month-end runs and retries would ra
 """
 
 from leader.base.durations import DAY_MS, format_duration
+from leader.base.sentence import Sentence
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_names import EXACT_NAMES, JobNames
 from leader.model.run_details import RunStage, RunTicket
@@ -39,9 +40,9 @@ def describe_slow_run(
     """Describe a slow run by its limit. With its age, each check would rewrite the alert."""
     activity = f"waiting for {describe_awaited(job, ticket, names)}" if ticket.is_waiting else "running"
     limit_ms = ticket.slow_after_ms or round(slow_after_ms(job, ticket), -3)  # whole seconds
-    text = f"is slow on {run.node}: still {activity} after {format_duration(limit_ms)}"
+    text = Sentence(t"is slow on {run.node:node}: still {activity} after {format_duration(limit_ms):limit}")
     waited_ms = round(ticket.waited_ms, -3)
-    return f"{text} (it first waited {format_duration(waited_ms)})" if waited_ms else text
+    return text + f" (it first waited {format_duration(waited_ms)})" if waited_ms else text
 
 
 def describe_awaited(job: JobHistory, ticket: RunTicket, names: JobNames = EXACT_NAMES) -> str:

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from itertools import compress
 from typing import NamedTuple
 
-from leader.base.plurals import list_names, names_are
-from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
+from leader.base.sentence import Sentence, join, nodes_are
+from leader.base.snapshot import NodeView
 from leader.model.cluster_state import ClusterState
 from leader.problems.kinds import DOCTOR, ProblemKind, ProblemVariant
 from leader.problems.model import AlertResolution, Problem
@@ -68,18 +68,18 @@ class UnableCandidates(NamedTuple):
     def describe(self) -> str:
         """Name them, as in "b is paused, and the agent has stopped on c"."""
         causes = (
-            f"{names_are(self.paused)} paused",
-            f"{names_are(self.unhealthy)} unhealthy",
-            f"the agent has stopped on {list_names(self.stopped)}",
+            nodes_are(self.paused) + " paused",
+            nodes_are(self.unhealthy) + " unhealthy",
+            Sentence(t"the agent has stopped on {self.stopped:nodes}"),
         )
-        return ", and ".join(compress(causes, self))
+        return join(", and ", compress(causes, self))
 
     def advise(self, state: ClusterState) -> str:
         """Say how to let the first of them lead, since one is enough."""
         if resumable := [node for node in self.paused if not state.conditions_of(node).is_exiting]:
-            return f"run on {resumable[0]}: leader resume"
+            return Sentence(t"run on {resumable[0]:node}: leader resume")
         if self.unhealthy:
-            return f"run on {self.unhealthy[0]}: {DOCTOR}"
+            return Sentence(t"run on {self.unhealthy[0]:node}: {DOCTOR}")
         if self.paused or (self.stopped and state.is_replica):
             return REPLICA_REMEDY
         return STOPPED_AGENT_REMEDY if self.stopped else ""
@@ -90,9 +90,7 @@ def unable_candidates(state: ClusterState, election: str) -> UnableCandidates:
     if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
         return UnableCandidates([], [], [])
     live = _live_candidates(state, election)
-    unhealthy = [
-        node.name for node in live if not (node.fit or node.paused or node.reason == FIRST_CHECK_PENDING)
-    ]
+    unhealthy = [node.name for node in live if not (node.fit or node.paused or node.awaits_health_check)]
     return UnableCandidates(
         [node.name for node in live if node.paused], unhealthy, missing_candidates(state, election)
     )
@@ -118,7 +116,7 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
         return None
     return Problem(
         ProblemKind.NO_SPARE,
-        f"no node can take over {election} from {able[0]}",
+        Sentence(t"no node can take over {election} from {able[0]:node}"),
         cause=unable.describe(),
         advice=unable.advise(state),
         election=election,

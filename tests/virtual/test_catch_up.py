@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.display.local_time import with_local_times
+from leader.display.local_time import local_from_utc
 from leader.jobs.catch_up.service import CatchUpService
 from leader.jobs.claims.coordinator import JobCoordinator
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
@@ -165,7 +165,7 @@ def test_every_screen_shows_the_forecast_until_the_run_starts_late(cluster):
     assert (forecast(follower, "backup"), forecast(follower, "unknown")) == (f"waits: {reason}", "")
     assert forecast(follower, "expired").startswith("stays-missed")
     details = follower.terminal_output("leader jobs backup")
-    due = with_local_times("2026-01-14T02:00:00Z")
+    due = local_from_utc("2026-01-14T02:00:00Z")
     assert f"{due}: it is waiting to start late, because {reason}" in details
     for command in ("leader jobs backup", "leader health"):
         assert reason in follower.run(command).output

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from leader.display.local_time import with_local_times
+from leader.display.local_time import local_from_utc
 from leader.jobs.missed_runs.records import MISS_FILE
 from leader.model.runs import MAX_STORED_RUNS
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
@@ -204,7 +204,7 @@ def test_next_run_follows_the_leaders_schedule(cluster):
     cluster.wait(minutes=1)
     for node in (leader, follower):
         assert " 7h" in node.output_of("leader jobs")
-        assert with_local_times("2026-01-14T09:00:00Z") in node.terminal_output("leader jobs report")
+        assert local_from_utc("2026-01-14T09:00:00Z") in node.terminal_output("leader jobs report")
 
     leader.output_of(f"leader step-down --to {follower}")
     cluster.wait(seconds=10)

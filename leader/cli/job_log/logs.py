@@ -75,7 +75,7 @@ def show_last_failure(agent: AgentClientBase, name: str, election: str | None, *
     # The record does not say whether the guard has left out standard output.
     page, silence = OutputPage(OutputState.COMPLETE), "it printed nothing to standard error"
     summary = extent if output.text else _explain_silence(jobs, output.run.node, page, silence)
-    print_note(f"{describe_run(named.shown, output.run)}; {summary}")
+    print_note(describe_run(named.shown, output.run) + f"; {summary}")
     if output.text:
         print(output.text.removesuffix("\n"))
 
@@ -155,7 +155,7 @@ def _print_text(reader: RunOutputReader, heading: str, explain: Callable[[Output
         for _, text, note in reader.pieces():
             if not summary and (text or note or reader.is_silent):
                 summary = explain(reader.last_page) if reader.is_silent else "its output:"
-                print_note(f"{heading}; {summary}")
+                print_note(heading + f"; {summary}")
             if text or note:
                 print("\n" if note and is_line_open else text, end="", flush=True)
                 is_line_open = not (note or text.endswith("\n"))
@@ -221,7 +221,7 @@ def _show_replicated_end(
         pieces = OutputPiece(0, note=note), OutputPiece(0, output.text)
         _print_json(selected, pieces, truncated=output.truncated, is_complete=False)
     else:
-        print_note(f"{describe_run(named.shown, selected.run)}; {note}")
+        print_note(describe_run(named.shown, selected.run) + f"; {note}")
         print(output.text.removesuffix("\n"))
 
 

@@ -62,7 +62,7 @@ def safeguard_details(report: SafeguardReport | None) -> RenderableType:
     """Return the table of the safeguards."""
     if report is None:
         return Text("the agent does not report its safeguards: see leader doctor")
-    return TerminalReportRenderer([safeguard_table(report)])
+    return TerminalReportRenderer([safeguard_table(report, ShortNames())])
 
 
 HELP = f"""\

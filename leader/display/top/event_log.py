@@ -10,7 +10,6 @@ from leader.base.snapshot import (
     LeadershipHistoryView,
     LeadershipPeriodView,
     StallOrClockJumpView,
-    node_details,
 )
 from leader.display.formatting import has_only_default
 from leader.display.short_names import ShortNames
@@ -60,7 +59,7 @@ class EventLog:
     def cluster_events(self, view: ClusterStatusView, names: ShortNames) -> list[Event]:
         """Return the events of the leaders, the nodes and the Redis servers, newest first."""
         has_names, changes = not has_only_default(view.elections), tuple(self.outages.changes)
-        server_nodes = node_details(view).server_nodes
+        server_nodes = view.server_nodes
         return self._cluster_events.get(
             (self._leaderships, self._incidents, changes, names, has_names, server_nodes),
             lambda: newest_first(

@@ -6,10 +6,9 @@ from typing import Any, NamedTuple
 
 from leader.base.durations import SECOND_MS
 from leader.base.plurals import list_names
-from leader.base.sanitize import printable
+from leader.base.sentence import Sentence, join
 from leader.base.snapshot import JobView, LeadershipPeriodView, StallOrClockJumpView
 from leader.display.formatting import DEFAULT_ELECTION, cell, whole_duration
-from leader.display.local_time import with_local_times
 from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.display.timeline import MAX_HANDOVER_MS
@@ -50,6 +49,8 @@ MAX_GROUP_MS = 5 * SECOND_MS
 """Nodes that fail together had their last heartbeats up to a third of a lease apart."""
 HIDDEN_FIELDS = ("event", "node", "at", "election", "job", "reason", "term", "nonce", "uid", "pid")
 """The fields of a `StreamEvent` that are not shown as KEY=VALUE."""
+FIELD_MARKS = {"to": "node", "dropped": "node", "instance": "server", "due": "time"}
+"""The fields that have a name or a time."""
 
 
 class Event(NamedTuple):
@@ -104,7 +105,7 @@ def leader_events(
     for (position_ms, change), affected in elections.items():
         suffix = f"{len(affected)} elections" if affected[1:] else shorten_name(affected[0], MAX_NAME_WIDTH)
         text = f"{change.subject}{f' {suffix}' * has_election_names}{change.details}"
-        sentence = cell(with_local_times(text), "yellow" if change.is_fault else "")
+        sentence = cell(text, "yellow" if change.is_fault else "")
         yield Event(
             position_ms, change.at_ms, "leader-ended" if change.is_end else "leader-changed", sentence
         )
@@ -147,7 +148,7 @@ def _end(entry: LeadershipPeriodView, at_ms: int, names: ShortNames) -> _LeaderC
 def _describe_cause(entry: LeadershipPeriodView, names: ShortNames) -> str:
     if sentence := PLANNED_CAUSES.get(entry.cause) or FAULT_CAUSES.get(entry.cause):
         return sentence.format(node=names.node(entry.node, MAX_NAME_WIDTH))
-    return names.in_text(entry.reason)
+    return names.render(entry.describe_end())
 
 
 # Nodes and Redis servers.
@@ -177,7 +178,7 @@ def availability_events(
         text = f"{len(group)} {noun}s {verb}: {listed}" if group[1:] else f"{noun} {listed} {verb}"
         if kind in SERVER_KINDS and all(change.name in server_nodes for change in group):
             title = ServerHosts(server_nodes).title(*sorted(change.name for change in group))
-            text = printable(f"{names.in_text(title)} {verb}")
+            text = names.render(title + f" {verb}")
         yield _event(at_ms, kind, StyledText(text, style))
 
 
@@ -205,8 +206,9 @@ def agent_events(
     """Describe events from the agent's stream, such as a pause. They have fields, but no sentence."""
     for event in events:
         kind, job = str(event.get("event", "")), str(event.get("job", ""))
-        fields = (f"{key}={value}" for key, value in event.items() if key not in HIDDEN_FIELDS and value)
-        reason = names.in_text(with_local_times(" ".join([str(event.get("reason", "")), *fields]).strip()))
+        shown = {key: value for key, value in event.items() if key not in HIDDEN_FIELDS and value}
+        fields = (Sentence(t"{key}={value:{FIELD_MARKS.get(key, '')}}") for key, value in shown.items())
+        reason = names.render(join(" ", (str(event.get("reason", "")), *fields)))
         text = ": ".join(filter(None, (kind.replace("-", " "), job_names.get(job, job), reason)))
         text += _election_note(str(event.get("election", "")))
         yield _event(parse_utc(str(event["at"])), kind, cell(text))

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, LeadershipPeriodView
 from leader.display.formatting import has_only_default, leader_cell, short_duration, whole_duration
-from leader.display.local_time import with_local_times
 from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.display.timeline import led_for_ms
@@ -94,7 +93,7 @@ def describe_vacancy(
     if may_lead and view.takeover_in_ms is not None:
         yield f"this node may take over in {short_duration(view.takeover_in_ms)}"
     elif view.reason:
-        yield ShortNames.of(agent).in_text(with_local_times(view.reason))
+        yield ShortNames.of(agent).render(view.reason)
 
 
 def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:

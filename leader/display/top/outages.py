@@ -8,7 +8,7 @@ from collections import deque
 from enum import StrEnum
 from typing import NamedTuple
 
-from leader.base.snapshot import ClusterStatusView, RedisServerView, node_details
+from leader.base.snapshot import ClusterStatusView, RedisServerView
 
 MAX_CHANGES = 500
 
@@ -89,7 +89,7 @@ class OutageTracker:
             return
         losses = {name: (ChangeKind.NODE_LEFT, 0) for name, was_up in self._is_node_up.items() if was_up}
         losses |= {node.name: (ChangeKind.NODE_SILENT, node.seen_ms_ago) for node in others}
-        losses |= {node.name: (ChangeKind.NODE_STOPPED, node.ms_ago) for node in node_details(view).stopped}
+        losses |= {node.name: (ChangeKind.NODE_STOPPED, node.ms_ago) for node in view.stopped}
         down = dict.fromkeys(losses.keys() - up.keys(), False)
         for name in sorted(down):
             if self._is_node_up.get(name) is not False:

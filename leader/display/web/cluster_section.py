@@ -28,20 +28,15 @@ def cluster_section(data: WebPageData) -> Iterator[Html]:
         # The verdict explains a lost majority, so the safeguards do not repeat it.
         yield from _safeguard_section(data.safeguards, data.names, explain_unknown=view.tolerates >= 0)
     yield from _node_section(view)
-    yield from (styled("p", data.names.in_cell(note)) for note in cluster_notes(view))
+    yield from (styled("p", note) for note in cluster_notes(view))
     tables = {
         "Redis servers": instance_table(view),
         "Elections": election_table(view),
         "Leaderships": leadership_table(history.leaderships, view),
         "Incidents": incident_table(history.incidents),
     }
-    yield from (table_section(title, _for_page(table, data.names)) for title, table in tables.items())
+    yield from (table_section(title, table) for title, table in tables.items())
     yield element("p", headline(view).text, class_="dim footer")
-
-
-def _for_page(table: TableData, names: ShortNames) -> TableData:
-    """Return a table of the commands with short names in all its sentences."""
-    return TableData(*table.columns, rows=(tuple(map(names.in_cell, row)) for row in table.rows))
 
 
 def _node_section(view: ClusterStatusView) -> Iterator[Html]:
@@ -70,7 +65,7 @@ def _safeguard_section(
     """Render a table of the safeguards whose state needs a reason, and name the others."""
     named = (SafeguardState.ON,) if explain_unknown else (SafeguardState.UNKNOWN, SafeguardState.ON)
     others = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in named)
-    table_data = _for_page(safeguard_table(replace(report, safeguards=others)), names)
+    table_data = safeguard_table(replace(report, safeguards=others), names)
     yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
     for state in named:
         if titles := [safeguard.title for safeguard in report.with_state(state)]:

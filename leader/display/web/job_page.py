@@ -28,7 +28,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
         yield element("h2", printable(f"Job {job.title}"))
         lines = [element("p", unbroken_words(line.text), class_=line.style) for line in job_state_lines(job)]
         if job.problem:  # its message is the first line
-            lines.insert(1, remedy(data.names.in_text(printable(job.problem.remedy))))
+            lines.insert(1, remedy(data.names.render(job.problem.remedy)))
         yield from lines
         for line in status.lines:
             yield from (styled("p", detail) for detail in crontab_line_details(job, line))

@@ -1,10 +1,10 @@
 """The web page's document: the verdict and who leads, followed by the overview or by one job."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
 from leader.base.plurals import MAX_LISTED_NAMES
+from leader.base.sentence import Mention, Part, Sentence, parts_of
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.jobs import cluster_warnings
 from leader.display.local_time import local_time
@@ -65,12 +65,12 @@ def _problem(message: VerdictMessage, data: WebPageData, query: WebPageQuery) ->
     """Describe a problem and its remedy, in a box of its severity's colour."""
     if message.problem is None:
         return element("p", message.text, class_="more dim")
-    text = data.names.in_text(message.terminal_text(data.view))
+    text = message.terminal_text(data.view)
     return element(
         "section",
         element("p", _with_links(message.problem, text, data, query), class_=message.style),
-        *(element("p", data.names.in_text(detail)) for detail in message.details),
-        remedy(data.names.in_text(message.remedy)),
+        *(element("p", data.names.render(detail)) for detail in message.details),
+        remedy(data.names.render(message.remedy)),
         class_=f"problem {SEVERITY_COLOURS[message.severity]}",
     )
 
@@ -84,15 +84,18 @@ def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQu
         if f"{line.file}:{line.number}" == problem.location
     )
     names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
-    shown_name = data.annotations.shown_name
-    names = [name for name in names if shown_name(name) in text] or names[:MAX_LISTED_NAMES]
     # The link has the exact name, so that a bookmark outlasts changes to other lines.
-    urls = {shown_name(name): query.job_url(name) for name in names}
-    links = {name: element("a", cell(name).text, href=url) for name, url in urls.items()}
-    any_name = "|".join(map(re.escape, sorted(links, key=len, reverse=True)))
-    words = [links.pop(word, word) for word in re.split(rf"(?<![\w./-])({any_name})(?![\w@-])", text)]
-    unnamed = links.values() if len(links) == len(urls) else ()
-    return join([*words, *(part for link in unnamed for part in (" → ", link))])
+    urls = {data.annotations.shown_name(name): query.job_url(name) for name in names}
+
+    def link(name: str) -> str:
+        return element("a", cell(name).text, href=urls[name])
+
+    linked: dict[Part, str] = {
+        part: link(name) for name in urls if (part := Mention("job", name)) in parts_of(text)
+    }
+    words = (linked.get(part) or Sentence(part) for part in parts_of(text))
+    unnamed = [] if linked else list(urls)[:MAX_LISTED_NAMES]
+    return join([*words, *(*(" → ", link(name)) for name in unnamed)])
 
 
 def _head(title: str, query: WebPageQuery) -> Iterator[Html]:

@@ -1,24 +1,26 @@
 """An example cluster: five instances, three nodes, two elections, one instance down."""
 
-from dataclasses import asdict, replace
+import json
+from dataclasses import replace
+
 from typing import Any
 
+from leader.base.sentence import Sentence
 from leader.base.snapshot import (
     NO_MAJORITY_SEEN,
     ClusterStatusView,
-    DetailedStatusView,
     ElectionRole,
     ElectionView,
     HostResourceUsage,
     JobView,
     LeadershipPeriodView,
-    NodeDetails,
     NodePauseView,
     NodeView,
     RedisServerView,
     RunView,
     ServerLeaseView,
 )
+from leader.http_server.http import json_line
 
 TERM = 1_790_000_000_000
 
@@ -105,6 +107,7 @@ REPORTS = ElectionView(
     priority=0,
     preempt=False,
     reason="this node only observes: its priority is 0",
+    obstacle="this node only observes: its priority is 0",
     takeover_in_ms=None,
     votes=tuple(vote(name, "fresh", "") for name in "abcde"),
 )
@@ -215,6 +218,7 @@ NO_MAJORITY = replace(
             leader="",
             unknown=NO_MAJORITY_SEEN,
             reason=FEW,
+            obstacle=FEW,
             takeover_in_ms=None,
             votes=(*(vote(name) for name in "ab"), *(vote(name, "unknown", "") for name in "cde")),
         ),
@@ -235,6 +239,7 @@ PAUSED = replace(
             election=election,
             leader="web-3" if leader == "web-2" else leader,
             reason=WHY_PAUSED,
+            obstacle=WHY_PAUSED,
         )
         for election, leader in LEADERS.items()
     ),
@@ -255,7 +260,7 @@ UNFIT = replace(
     PAUSED,
     pause=None,
     unfit=FULL,
-    elections=tuple(replace(election, reason=FULL) for election in PAUSED.elections),
+    elections=tuple(replace(election, reason=FULL, obstacle=FULL) for election in PAUSED.elections),
     nodes=(
         PAUSED.nodes[0],
         replace(
@@ -286,7 +291,7 @@ VACANT = replace(
 
 def document() -> dict[str, Any]:
     """Return `CLUSTER` as an API document."""
-    return asdict(CLUSTER)
+    return json.loads(json_line(CLUSTER))
 
 
 def large(elections: int, nodes: int) -> ClusterStatusView:
@@ -318,11 +323,6 @@ def large(elections: int, nodes: int) -> ClusterStatusView:
     )
 
 
-def detailed(view: ClusterStatusView, details: NodeDetails) -> DetailedStatusView:
-    """Return a status as a verdict has it."""
-    return DetailedStatusView(**vars(view) | {"node_details": details})
-
-
 def three_machines(hosts: list[str]) -> ClusterStatusView:
     """Build a healthy cluster with a Redis server on each node. The first leads, as the second sees it."""
     servers = [f"{host}:7380/0" for host in hosts]
@@ -332,7 +332,7 @@ def three_machines(hosts: list[str]) -> ClusterStatusView:
         node=hosts[1],
         majority=2,
         verdict="3 of 3 Redis servers respond; 1 to spare",
-        elections=(replace(DEFAULT, leader=hosts[0], reason=f"{hosts[0]} leads", votes=votes),),
+        elections=(replace(DEFAULT, leader=hosts[0], reason=Sentence(t"{hosts[0]:node} leads"), votes=votes),),
         instances=tuple(map(instance, servers)),
         nodes=tuple(node(host, "holder" if host == hosts[0] else "candidate") for host in hosts),
     )

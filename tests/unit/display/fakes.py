@@ -11,6 +11,7 @@ from textual.pilot import Pilot
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.top.app import TopApp
 from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
+from leader.base.documents import internal_fields
 from leader.http_server.http import json_line
 from leader.model.job_status import JobStatusReport, LateRunForecast
 from leader.model.run_log import RunListing
@@ -69,7 +70,7 @@ class FakeAgent:
     async def status(self) -> Mapping[str, Any]:
         if self.is_offline:
             raise AgentOfflineError("nobody")
-        return asdict(self.view)
+        return json.loads(json_line(self.view, internal_fields))
 
     async def history(self) -> Mapping[str, Any]:
         if self.is_offline:
@@ -101,15 +102,15 @@ class FakeAgent:
         if error := self.errors.get("verdict"):
             raise error
         report = report_from_status(self.view, self.view.jobs, self.past.incidents, WALL_MS)
-        problems = [problem.to_verdict_json() for problem in (*report.problems, *self.problems)]
+        problems = (*report.problems, *self.problems)
         document = {"node": report.node, "now_ms": report.now_ms, "problems": problems}
-        return json.loads(json_line(document)) | {"status": await self.status()}
+        return json.loads(json_line(document, internal_fields)) | {"status": await self.status()}
 
     async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
         if self.is_offline:
             raise AgentOfflineError("nobody")
         report = self.safeguard_report_if_paused if if_paused else self.safeguard_report
-        return report and asdict(report)
+        return report and json.loads(json_line(report, internal_fields))
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         return self._done(f"{action} {job} {election}", self.job_action_response)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.snapshot import NodeDetails, StoppedNodeView
+from leader.base.snapshot import StoppedNodeView
 from leader.display.cluster_summary import cluster_summary
 from leader.display.servers import describe_server_states
 from leader.display.table import TableData
@@ -15,7 +15,6 @@ from tests.unit.display.examples import (
     NO_MAJORITY,
     PAST,
     PAUSE,
-    detailed,
     instance,
     three_machines,
     vote,
@@ -116,7 +115,7 @@ def test_table_totals_and_reasons_match_their_recording():
     unfit, paused = {"fit": False, "reason": "its load is high"}, {"paused": True, "reason": "by root"}
     servers = *map(instance, "abcdefg"), instance("h", "it is down")
     odd_servers = replace(instance("a"), round_trip_ms=None), replace(instance("b"), problem="it is slow")
-    stopped = NodeDetails(stopped=(StoppedNodeView("web-0", 1000),), stopped_count=1)
+    stopped = dict(stopped=(StoppedNodeView("web-0", 1000),), stopped_count=1)
     cases = {
         "five nodes keep their order": summary(with_nodes({}, {}, {}, {}, unfit)),
         "of six nodes, the faulty one comes first": summary(with_nodes({}, {}, {}, {}, {}, unfit)),
@@ -128,7 +127,7 @@ def test_table_totals_and_reasons_match_their_recording():
         "no current latency": summary(replace(THREE, instances=odd_servers)),
         "no majority": summary(NO_MAJORITY),
         "no registered node": summary(with_nodes()),
-        "a stopped node": summary(detailed(THREE, stopped)),
+        "a stopped node": summary(replace(THREE, **stopped)),
         "the verdict explains web-1": summary(
             with_nodes(unfit, {}, unfit),
             Problem(ProblemKind.UNFIT, "unfit", node="web-1"),

@@ -16,6 +16,9 @@ from leader.display.status_screen import piped_status
 from leader.display.verdict import verdict_messages
 from leader.http_server.http import HttpRequest
 from leader.http_server.router import Router
+from leader.base.sentence import parts_of
+from leader.base.documents import internal_fields
+from leader.display.decode import read_problem
 from leader.problems.kinds import ProblemKind, properties_of
 from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
@@ -116,9 +119,9 @@ def test_remedy_reaches_the_commands_unchanged(kind: ProblemKind) -> None:
     cluster = Cluster([SYNC])
     FAULTS[kind](cluster)
     for problem in find_problems(cluster.state("a")):
-        received = Problem.from_verdict_json(json.loads(json.dumps(problem.to_verdict_json())))
-        assert (received.message, received.remedy) == (problem.message, problem.remedy)
-        assert received.without_remedy().message == problem.without_remedy().message
+        received = read_problem(json.loads(json.dumps(problem, default=internal_fields)))
+        assert received == problem
+        assert parts_of(received.message + received.remedy) == parts_of(problem.message + problem.remedy)
 
 
 def test_no_screen_names_a_problem_while_the_verdict_is_pending() -> None:

@@ -2,14 +2,14 @@
 
 from dataclasses import replace
 
-from leader.base.snapshot import NodeDetails, StoppedNodeView
+from leader.base.snapshot import StoppedNodeView
 from leader.display.top.header import render_header
 from leader.display.top.layout import Layout
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
-from tests.unit.display.examples import NO_MAJORITY, detailed, large
+from tests.unit.display.examples import NO_MAJORITY, large
 from tests.unit.display.job_examples import WALL_MS
 from tests.unit.display.panel_examples import SERVER_DOWN, THREE, with_nodes
 from tests.unit.display.recordings import assert_recorded
@@ -59,7 +59,7 @@ def test_summaries_fill_the_header_as_recorded():
     running = ServiceReport("default", "worker", ServiceState.RUNNING)
     services = [ServiceStatus("default", "worker", "web-1", True, {"web-1": running})]
     observer, silent = {"roles": {"default": "observer"}}, {"seen_ms_ago": 60_000}
-    stopped = NodeDetails(stopped=(StoppedNodeView("web-0", 1000),), stopped_count=1)
+    stopped = dict(stopped=(StoppedNodeView("web-0", 1000),), stopped_count=1)
     outage = overview_data(NO_MAJORITY)
     cases = {
         "healthy": header(services=services),

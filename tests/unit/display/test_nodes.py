@@ -1,15 +1,17 @@
 """The description of a node that all screens share."""
 
+import json
+from leader.base.documents import internal_fields
+from leader.http_server.http import json_line
 from dataclasses import asdict, replace
 
 import pytest
 
 from leader.base.snapshot import (
-    NodeFaultView,
 )
 from leader.display.decode import read_agent
 from leader.display.nodes import count_hidden_nodes, describe_nodes, most_relevant, unlisted_stopped_count
-from tests.unit.display.examples import HEALTHY, UNANIMOUS, detailed, node
+from tests.unit.display.examples import HEALTHY, UNANIMOUS, node
 from tests.unit.display.node_examples import FAULTS, NO_CRON, STOPPED, THREE, with_third_node
 
 
@@ -44,25 +46,25 @@ def test_without_a_majority_this_node_is_cut_off_and_the_others_are_unknown():
 
 def test_stopped_node_comes_last_and_is_dimmed_without_a_fault():
     """A stop is intended. Those beyond the list are only counted."""
-    stopped = describe_nodes(detailed(THREE, STOPPED))[-1]
+    stopped = describe_nodes(replace(THREE, **STOPPED))[-1]
     assert (stopped.name_cell()[:2], stopped.label()[:2]) == (("web-0", "dim"), ("stopped 2h ago", "dim"))
     assert not stopped.has_fault
-    assert unlisted_stopped_count(detailed(THREE, replace(STOPPED, stopped_count=1000))) == 999
+    assert unlisted_stopped_count(replace(THREE, **STOPPED | {"stopped_count": 1000})) == 999
 
 
 def test_few_rows_go_to_live_faults_then_recent_silence_then_the_leader():
     """A stopped node gets a row only if one is left over."""
     silent = [replace(node(f"old-{n}", "candidate"), seen_ms_ago=90_000 - n) for n in range(2)]
     view = with_third_node(*FAULTS["no cron"])
-    view = replace(view, nodes=(*silent, *view.nodes), node_details=STOPPED)
+    view = replace(view, nodes=(*silent, *view.nodes), **STOPPED)
     chosen = most_relevant(describe_nodes(view), 4)
     assert [each.name for each in chosen] == ["web-3", "old-1", "old-0", "web-1"]
 
 
 def test_details_survive_the_json_of_a_verdict():
     """The commands decode them."""
-    view = detailed(THREE, replace(STOPPED, faults=(NodeFaultView("web-3", "no-daemon"),)))
-    assert read_agent(asdict(view)) == view
+    view = replace(with_third_node(*FAULTS["no cron"]), **STOPPED)
+    assert read_agent(json.loads(json_line(view, internal_fields))) == view
 
 
 @pytest.mark.parametrize(
@@ -86,7 +88,7 @@ def test_only_this_node_is_bold_and_a_node_without_a_role_is_dim():
     """With several elections, a leader's label counts them."""
     observer = replace(HEALTHY.nodes[2], name="web-4", roles={"default": "observer"})
     view = replace(HEALTHY, nodes=(*HEALTHY.nodes[:2], observer, node("web-5", "candidate")))
-    nodes = describe_nodes(detailed(view, STOPPED))
+    nodes = describe_nodes(replace(view, **STOPPED))
     assert [(each.name_cell().style, *each.label()[:2], each.style, each.is_observer) for each in nodes] == [
         ("", "leads 1", "bold green", "", False),
         ("bold", "leads 1", "bold green", "", False),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.snapshot import NodeDetails, StoppedNodeView
+from leader.base.snapshot import StoppedNodeView
 from leader.display.short_names import ShortNames
 from leader.display.top.events import availability_events
 from leader.display.top.outages import AvailabilityChange, ChangeKind, OutageTracker
@@ -14,7 +14,7 @@ from tests.unit.display.panel_examples import THREE, WITHOUT_MAJORITY, with_serv
 
 TWO_NODES = replace(THREE, nodes=THREE.nodes[:2])
 NO_VOTE = with_server(votes=False)
-STOPPED = detailed(TWO_NODES, NodeDetails(stopped=(StoppedNodeView("web-3", 2000),)))
+STOPPED = replace(TWO_NODES, stopped=(StoppedNodeView("web-3", 2000),))
 SELF_SILENT = replace(
     THREE, nodes=tuple(replace(n, seen_ms_ago=60_000 * (n.name == "web-2")) for n in THREE.nodes)
 )

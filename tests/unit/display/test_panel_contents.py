@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.snapshot import NodeDetails, StoppedNodeView
+from leader.base.snapshot import StoppedNodeView
 from leader.display.job_list import JobStatusPresenter
 from leader.display.table import StyledText
 from leader.display.top.cluster_panels import cluster_panels
@@ -13,7 +13,7 @@ from leader.display.top.events import Event
 from leader.display.top.job_panel import job_panel
 from leader.display.top.layout import Layout
 from leader.display.top.memo import LastResult
-from tests.unit.display.examples import HEALTHY, NO_MAJORITY, detailed, instance, three_machines, vote
+from tests.unit.display.examples import HEALTHY, NO_MAJORITY, instance, three_machines, vote
 from tests.unit.display.job_examples import FAILED, JOBS, SCHEDULED, WALL_MS
 from tests.unit.display.panel_examples import ELECTION, SERVER_DOWN, THREE, text_of, with_nodes
 from tests.unit.display.recordings import assert_recorded
@@ -28,7 +28,7 @@ def test_nodes_and_servers_match_their_recording():
     """A frame has the colour of its worst fault, and counts what does not fit."""
     down = [instance(name, "it is down") for name in "wxyz"]
     restarted = replace(ELECTION, votes=(vote("a"), vote("b"), vote("c", "fresh", "")))
-    stopped = NodeDetails(stopped=tuple(StoppedNodeView(f"old-{n}", 1000) for n in (1, 2)), stopped_count=5)
+    stopped = dict(stopped=tuple(StoppedNodeView(f"old-{n}", 1000) for n in (1, 2)), stopped_count=5)
     silent, unfit = (
         {"seen_ms_ago": 10_000},
         {"fit": False, "reason": "its load has been far too high for a minute"},
@@ -45,7 +45,7 @@ def test_nodes_and_servers_match_their_recording():
             replace(with_nodes(*[unfit] * 4, {}), instances=(instance("a"), *down))
         ),
         "no majority": panels(NO_MAJORITY, lines=1),
-        "stopped nodes": panels(detailed(THREE, stopped), lines=4),
+        "stopped nodes": panels(replace(THREE, **stopped), lines=4),
         "long names": panels(three_machines([f"production-application-server-{n}" for n in "abc"])),
         "long names, wide": panels(
             three_machines([f"production-application-server-{n}" for n in "abc"]), 120

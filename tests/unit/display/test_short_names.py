@@ -1,15 +1,17 @@
 """Short names of nodes and Redis servers."""
 
 import random
+from dataclasses import replace
+from leader.base.sentence import Sentence
 
 import pytest
 
-from leader.base.snapshot import NodeDetails, NodeFaultView, StoppedNodeView
+from leader.base.snapshot import StoppedNodeView
 from leader.display.formatting import cell
 from leader.display.short_names import ShortNames
 from leader.display.table import format_plain
 from tests.unit.display.examples import AWS_HOSTS as HOSTS
-from tests.unit.display.examples import detailed, three_machines
+from tests.unit.display.examples import three_machines
 
 AWS = ShortNames(HOSTS, [f"{host}:7380/0" for host in HOSTS])
 
@@ -56,29 +58,19 @@ def test_server_loses_only_what_all_servers_share(servers, expected):
 
 def test_sentence_gets_short_names_and_keeps_the_port():
     """The port tells the server from the node of the same name."""
-    text = f"{HOSTS[0]} is down, and Redis server {HOSTS[0]}:7380/0 refuses {HOSTS[1]}'s login on {HOSTS[2]}."
-    assert AWS.in_text(text) == (
+    first, second, third = HOSTS
+    server = f"{first}:7380/0"
+    text = t"{first:node} is down, and Redis server {server:server} refuses {second:node}'s login on {third:node}."
+    assert AWS.render(Sentence(text)) == (
         "ip-10-0-1-23 is down, and Redis server ip-10-0-1-23:7380 refuses "
         "ip-10-0-2-23's login on ip-10-0-3-23."
     )
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        "leader quorum --ssh USER@{}",
-        "leader quorum --ssh {}",
-        "leader step-down --to {}",
-        "leader quorum --forget {}",
-        "docker logs {}",
-        "redis://{}:7380/0",
-        "/srv/{}/backup",
-        "old-{}",
-    ],
-)
-def test_name_in_a_command_or_a_longer_word_stays_exact(command):
-    """People copy these, and `ssh` may need the domain."""
-    assert AWS.in_text(command.format(HOSTS[0])) == command.format(HOSTS[0])
+def test_name_without_a_mark_stays_exact():
+    """People copy commands, and `ssh` may need the domain."""
+    text = Sentence(t"run on {HOSTS[0]:node}: leader quorum --ssh USER@{HOSTS[1]}")
+    assert AWS.render(text) == f"run on ip-10-0-1-23: leader quorum --ssh USER@{HOSTS[1]}"
 
 
 def test_pipe_gets_exact_names():
@@ -86,7 +78,7 @@ def test_pipe_gets_exact_names():
     cells = (
         AWS.node_cell(HOSTS[0]),
         AWS.server_cell(f"{HOSTS[0]}:7380/0"),
-        AWS.in_cell(cell(f"on {HOSTS[0]}")),
+        AWS.cell(Sentence(t"on {HOSTS[0]:node}")),
     )
     assert [each.text for each in cells] == ["ip-10-0-1-23", "ip-10-0-1-23", "on ip-10-0-1-23"]
     assert format_plain(*cells) == f"{HOSTS[0]}\n{HOSTS[0]}:7380/0\non {HOSTS[0]}\n"
@@ -158,13 +150,14 @@ def test_domain_stays_if_one_server_has_none():
 def test_all_nodes_that_a_status_mentions_are_told_apart():
     """A registered node, a stopped one and a rival each have a namesake in another domain."""
     view = three_machines(["a.eu.example.com", "b.eu.example.com", "c.eu.example.com"])
-    stopped, rival = StoppedNodeView("a.us.example.com", 0), NodeFaultView("x", rivals=("b.us.example.com",))
-    names = ShortNames.of(detailed(view, NodeDetails((rival,), (stopped,))), ["c.us.example.com"])
+    nodes = (replace(view.nodes[0], rivals=("b.us.example.com",)), *view.nodes[1:])
+    view = replace(view, nodes=nodes, stopped=(StoppedNodeView("a.us.example.com", 0),))
+    names = ShortNames.of(view, ["c.us.example.com"])
     assert [names.node(node.name) for node in view.nodes] == ["a.eu", "b.eu", "c.eu"]
 
 
-def test_cell_keeps_its_own_piped_text_and_shows_a_dash_for_no_node():
-    """A cell without a name stays as it is."""
-    assert AWS.in_cell(cell(HOSTS[0])._replace(piped_text="own")) == ("ip-10-0-1-23", "", "own", (), "")
-    assert AWS.in_cell(cell("no name")) == cell("no name")
+def test_cell_is_printable_and_shows_a_dash_for_nothing():
+    """Other nodes supply the text."""
+    assert AWS.cell("a\x1bb", "red")[:3] == ("a?b", "red", "a?b")
+    assert AWS.cell("").text == "-"
     assert AWS.node_cell("").text == "-"

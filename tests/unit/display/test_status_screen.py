@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.snapshot import NodeDetails, StoppedNodeView
+from leader.base.snapshot import StoppedNodeView
 from leader.display.job_list import summarize_jobs
 from leader.display.status_screen import terminal_status
-from tests.unit.display.examples import AWS, NO_MAJORITY, detailed, instance, large, three_machines
+from tests.unit.display.examples import AWS, NO_MAJORITY, instance, large, three_machines
 from tests.unit.display.health_examples import verdict_of
 from tests.unit.display.job_examples import JOBS
 from tests.unit.display.rendering import render
@@ -71,7 +71,7 @@ def test_status_of_a_large_cluster_fits_one_screen_with_the_faulty_node_first() 
         view, nodes=(*view.nodes[:-1], replace(view.nodes[-1], fit=False, reason="its load is high"))
     )
     stopped = tuple(StoppedNodeView(f"old-{number}", 1000) for number in range(20))
-    lines = status_lines(detailed(view, NodeDetails((), stopped, 1000)), jobs=200)
+    lines = status_lines(replace(view, stopped=stopped, stopped_count=1000), jobs=200)
     assert len(lines) <= LINES_ABOVE_PROMPT
     assert words(lines)[3].startswith("node-199 ")
     assert {"193 more, all fine; 1000 stopped: leader top", "node-199: its load is high"} <= set(lines)

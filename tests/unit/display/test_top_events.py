@@ -5,10 +5,8 @@ from dataclasses import replace
 import pytest
 
 from leader.base.snapshot import (
-    DetailedStatusView,
     JobView,
     LeadershipHistoryView,
-    NodeDetails,
     RunView,
     StallOrClockJumpView,
     StoppedNodeView,
@@ -160,10 +158,8 @@ def test_outage_from_before_the_start_is_listed_only_if_its_beginning_is_known()
 
 def test_stopped_and_new_nodes_are_told_from_silent_ones() -> None:
     """They have short names."""
-    fields = {name: getattr(THREE, name) for name in THREE.__dataclass_fields__}
     nodes = (*THREE.nodes[:2], default_candidate(f"ip-10-0-1-23{AWS_DOMAIN}"))
-    details = NodeDetails(stopped=(StoppedNodeView("web-3", 2000),))
-    view = DetailedStatusView(**fields | {"nodes": nodes}, node_details=details)
+    view = replace(THREE, nodes=nodes, stopped=(StoppedNodeView("web-3", 2000),))
     assert observed((0, THREE), (60, view)) == [
         "07:53:10 node ip-10-0-1-23 joined the cluster",
         "07:53:08 node web-3 stopped",

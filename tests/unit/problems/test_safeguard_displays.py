@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.snapshot import REJECTED_REASON, LeadershipHistoryView
+from leader.base.snapshot import LeadershipHistoryView
 from leader.cli.doctor import format_report
 from leader.cli.main import main
 from leader.cli.setup.report import print_next_steps
@@ -56,7 +56,7 @@ def test_status_with_two_safeguards_off_fits_80x24() -> None:
 
 def test_rejected_node_is_not_shown_as_ready() -> None:
     """The reason is the only field of the status that can carry the rejection."""
-    node = with_node(HEALTHY, "b", reason=REJECTED_REASON).view.nodes[1]
+    node = with_node(HEALTHY, "b", is_rejected=True).view.nodes[1]
     assert node_state(node, 10_000) == "rejected"
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.display.short_names import ShortNames
 from leader.display.services import service_lines
 from leader.model.cluster_state import NodeConditions
 from leader.model.services import ServiceMoveBlockReason, service_statuses
@@ -105,5 +106,5 @@ def test_alert_ends_only_with_proof(reports, changes, resolution):
 )
 def test_status_line_begins_with_the_state_on_the_leader(reports, leader, text):
     """Only a running service is shown without a warning's colour."""
-    (line,) = service_lines(service_statuses(reports, {"default": leader}), with_election=False)
+    (line,) = service_lines(service_statuses(reports, {"default": leader}), ShortNames(), with_election=False)
     assert (line.text, line.style) == (f"service worker {text}", "" if "is running" in text else "yellow")

@@ -5,6 +5,8 @@ import pytest
 from leader.display.health import evaluate_health
 from leader.display.verdict import verdict_messages
 from leader.problems.kinds import ProblemKind
+from leader.base.documents import internal_fields
+from leader.display.decode import read_problem
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict, fold_lost_runs
 from tests.unit.display.examples import CLUSTER
@@ -24,7 +26,7 @@ PERSONAL = Problem(
 
 def received(*problems: Problem) -> list[Problem]:
     """Return the problems as a command decodes them from the verdict."""
-    return [Problem.from_verdict_json(each.to_verdict_json()) for each in problems]
+    return [read_problem(internal_fields(each)) for each in problems]
 
 
 def test_folded_lost_runs_show_short_names_and_link_exact_ones():

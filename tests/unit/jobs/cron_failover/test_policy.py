@@ -15,7 +15,7 @@ from leader.model.cron_readiness import (
     CronReadiness,
     CronReadinessReport,
     describe_cron_faults,
-    mentions_cron_fault,
+    cron_faults,
 )
 
 LEASE_NS = 10 * SECOND_NS
@@ -138,11 +138,9 @@ def test_restarted_ready_node_is_preferred_to_successor_without_jobs() -> None:
 
 
 def test_cron_fault_summary_covers_only_elections_with_cron_jobs() -> None:
-    """One election's name may be a prefix of another's."""
-    summary = describe_cron_faults(
-        "a", {"reports": LAST, "report": CronReadinessReport(CronReadiness.NO_LINES)}
-    )
-    assert [e for e in ("report", "reports") if mentions_cron_fault(summary, "a", e)] == ["reports"]
+    """A node without lines is no fault in an election that has no cron jobs."""
+    faults = cron_faults("a", {"reports": LAST, "report": CronReadinessReport(CronReadiness.NO_LINES)})
+    assert [fault.election for fault in faults] == ["reports"]
 
 
 @pytest.mark.parametrize("state", [CronReadiness.READY, CronReadiness.NO_DAEMON])
@@ -155,7 +153,7 @@ def test_block_names_the_jobs_that_the_successor_has_never_called(
     policy.observe(CronReadinessObserved(state, external_jobs=jobs), 1, 30 * SECOND_NS)
     block = policy.handover_block(1, 0, 40 * SECOND_NS)
     assert block == CronHandoverBlock(CronHandoverBlockReason.EXTERNAL_JOBS, ("backup", "sync"))
-    summary = describe_cron_faults("a", {"default": policy.report(1, 0, 40 * SECOND_NS)})
+    summary = describe_cron_faults(cron_faults("a", {"default": policy.report(1, 0, 40 * SECOND_NS)}))
     assert summary.endswith("(backup, sync)") is state.is_fault
 
 
