@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import replace
-
 from typing import Any
 
 from leader.base.sentence import Sentence
@@ -332,7 +331,9 @@ def three_machines(hosts: list[str]) -> ClusterStatusView:
         node=hosts[1],
         majority=2,
         verdict="3 of 3 Redis servers respond; 1 to spare",
-        elections=(replace(DEFAULT, leader=hosts[0], reason=Sentence(t"{hosts[0]:node} leads"), votes=votes),),
+        elections=(
+            replace(DEFAULT, leader=hosts[0], reason=Sentence(t"{hosts[0]:node} leads"), votes=votes),
+        ),
         instances=tuple(map(instance, servers)),
         nodes=tuple(node(host, "holder" if host == hosts[0] else "candidate") for host in hosts),
     )

@@ -8,10 +8,10 @@ from typing import Any
 
 from textual.pilot import Pilot
 
+from leader.base.documents import internal_fields
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.top.app import TopApp
 from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
-from leader.base.documents import internal_fields
 from leader.http_server.http import json_line
 from leader.model.job_status import JobStatusReport, LateRunForecast
 from leader.model.run_log import RunListing

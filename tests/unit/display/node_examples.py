@@ -10,7 +10,7 @@ from tests.unit.display.examples import CLUSTER, UNANIMOUS
 
 THREE = replace(CLUSTER, elections=(UNANIMOUS,))
 NO_CRON = "cron is not running on web-3"
-STOPPED = dict(stopped=(StoppedNodeView("web-0", 7_200_000),), stopped_count=1)
+STOPPED = {"stopped": (StoppedNodeView("web-0", 7_200_000),), "stopped_count": 1}
 
 
 def with_third_node(entry: dict, faults: dict) -> ClusterStatusView:
@@ -22,7 +22,10 @@ FAULTS = {
     "silent": ({"seen_ms_ago": 60_000, "paused": True, "reason": "by root"}, {}),
     "rejected": ({"reason": "the Redis servers reject it", "paused": True}, {"is_rejected": True}),
     "paused": ({"paused": True, "reason": "by root"}, {"cron_fault": "no-daemon"}),
-    "moved": ({"fit": False, "reason": "it has moved, and its former cluster still runs on a"}, {"is_moved": True}),
+    "moved": (
+        {"fit": False, "reason": "it has moved, and its former cluster still runs on a"},
+        {"is_moved": True},
+    ),
     "unfit": ({"fit": False, "reason": "its load is high"}, {}),
     "cut off": ({"sees_majority": False}, {}),
     "no cron": ({"reason": NO_CRON}, {"cron_fault": "no-daemon", "disk_fault": "is full"}),

@@ -115,7 +115,7 @@ def test_table_totals_and_reasons_match_their_recording():
     unfit, paused = {"fit": False, "reason": "its load is high"}, {"paused": True, "reason": "by root"}
     servers = *map(instance, "abcdefg"), instance("h", "it is down")
     odd_servers = replace(instance("a"), round_trip_ms=None), replace(instance("b"), problem="it is slow")
-    stopped = dict(stopped=(StoppedNodeView("web-0", 1000),), stopped_count=1)
+    stopped = {"stopped": (StoppedNodeView("web-0", 1000),), "stopped_count": 1}
     cases = {
         "five nodes keep their order": summary(with_nodes({}, {}, {}, {}, unfit)),
         "of six nodes, the faulty one comes first": summary(with_nodes({}, {}, {}, {}, {}, unfit)),

@@ -12,15 +12,14 @@ import pytest
 from leader.agent.counters import AgentEventCounters
 from leader.agent.metrics import JobMetricsSnapshot, MetricsSnapshot, register_metrics_route
 from leader.alerts.messages import build_message
+from leader.base.documents import internal_fields
+from leader.base.sentence import parts_of
+from leader.display.decode import read_problem
 from leader.display.status_screen import piped_status
 from leader.display.verdict import verdict_messages
 from leader.http_server.http import HttpRequest
 from leader.http_server.router import Router
-from leader.base.sentence import parts_of
-from leader.base.documents import internal_fields
-from leader.display.decode import read_problem
 from leader.problems.kinds import ProblemKind, properties_of
-from leader.problems.model import Problem
 from leader.problems.problem_rules import find_problems
 from leader.problems.verdict import PENDING_MESSAGE, Verdict
 from tests.unit.api.fake_components import one_step

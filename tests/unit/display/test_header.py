@@ -59,7 +59,7 @@ def test_summaries_fill_the_header_as_recorded():
     running = ServiceReport("default", "worker", ServiceState.RUNNING)
     services = [ServiceStatus("default", "worker", "web-1", True, {"web-1": running})]
     observer, silent = {"roles": {"default": "observer"}}, {"seen_ms_ago": 60_000}
-    stopped = dict(stopped=(StoppedNodeView("web-0", 1000),), stopped_count=1)
+    stopped = {"stopped": (StoppedNodeView("web-0", 1000),), "stopped_count": 1}
     outage = overview_data(NO_MAJORITY)
     cases = {
         "healthy": header(services=services),

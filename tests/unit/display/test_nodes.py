@@ -1,16 +1,14 @@
 """The description of a node that all screens share."""
 
 import json
-from leader.base.documents import internal_fields
-from leader.http_server.http import json_line
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 import pytest
 
-from leader.base.snapshot import (
-)
+from leader.base.documents import internal_fields
 from leader.display.decode import read_agent
 from leader.display.nodes import count_hidden_nodes, describe_nodes, most_relevant, unlisted_stopped_count
+from leader.http_server.http import json_line
 from tests.unit.display.examples import HEALTHY, UNANIMOUS, node
 from tests.unit.display.node_examples import FAULTS, NO_CRON, STOPPED, THREE, with_third_node
 

@@ -8,7 +8,6 @@ from leader.base.snapshot import StoppedNodeView
 from leader.display.short_names import ShortNames
 from leader.display.top.events import availability_events
 from leader.display.top.outages import AvailabilityChange, ChangeKind, OutageTracker
-from tests.unit.display.examples import detailed
 from tests.unit.display.job_examples import WALL_MS
 from tests.unit.display.panel_examples import THREE, WITHOUT_MAJORITY, with_server, with_silent_node
 

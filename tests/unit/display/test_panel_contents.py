@@ -28,7 +28,7 @@ def test_nodes_and_servers_match_their_recording():
     """A frame has the colour of its worst fault, and counts what does not fit."""
     down = [instance(name, "it is down") for name in "wxyz"]
     restarted = replace(ELECTION, votes=(vote("a"), vote("b"), vote("c", "fresh", "")))
-    stopped = dict(stopped=tuple(StoppedNodeView(f"old-{n}", 1000) for n in (1, 2)), stopped_count=5)
+    stopped = {"stopped": tuple(StoppedNodeView(f"old-{n}", 1000) for n in (1, 2)), "stopped_count": 5}
     silent, unfit = (
         {"seen_ms_ago": 10_000},
         {"fit": False, "reason": "its load has been far too high for a minute"},

@@ -2,12 +2,11 @@
 
 import random
 from dataclasses import replace
-from leader.base.sentence import Sentence
 
 import pytest
 
+from leader.base.sentence import Sentence
 from leader.base.snapshot import StoppedNodeView
-from leader.display.formatting import cell
 from leader.display.short_names import ShortNames
 from leader.display.table import format_plain
 from tests.unit.display.examples import AWS_HOSTS as HOSTS

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from leader.display.short_names import ShortNames
 from leader.display.services import service_lines
+from leader.display.short_names import ShortNames
 from leader.model.cluster_state import NodeConditions
 from leader.model.services import ServiceMoveBlockReason, service_statuses
 from leader.problems.kinds import ProblemKind

@@ -2,11 +2,11 @@
 
 import pytest
 
+from leader.base.documents import internal_fields
+from leader.display.decode import read_problem
 from leader.display.health import evaluate_health
 from leader.display.verdict import verdict_messages
 from leader.problems.kinds import ProblemKind
-from leader.base.documents import internal_fields
-from leader.display.decode import read_problem
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict, fold_lost_runs
 from tests.unit.display.examples import CLUSTER

@@ -14,8 +14,8 @@ from leader.model.cron_readiness import (
     CronHandoverBlockReason,
     CronReadiness,
     CronReadinessReport,
-    describe_cron_faults,
     cron_faults,
+    describe_cron_faults,
 )
 
 LEASE_NS = 10 * SECOND_NS
