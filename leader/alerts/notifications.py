@@ -4,7 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.messages import AlertMessage
-from leader.alerts.notification_policy import COMMAND_TIMEOUT_MS, Notification
+from leader.alerts.notification_policy import Notification
+from leader.alerts.senders import COMMAND_TIMEOUT_MS
 from leader.base import subprocesses
 from leader.base.digests import blake2b_digest
 from leader.base.durations import SECOND_MS

@@ -20,55 +20,37 @@ from leader.http_server.permissions import ApiPermissions
 from leader.http_server.router import FeatureRoutes
 
 
-class AlertRoutes:
-    """The routes of the alert service, which is looked up for each request.
+def register_alert_routes(
+    routes: FeatureRoutes,
+    service: Callable[[], AlertService],
+    refresh_runs: Callable[[], Awaitable[object]],
+    permissions: ApiPermissions,
+) -> None:
+    """Register the routes of the alert service, which is looked up for each request.
 
     `refresh_runs` fetches the recent runs of all jobs from Redis.
     """
 
-    def __init__(
-        self,
-        service: Callable[[], AlertService],
-        refresh_runs: Callable[[], Awaitable[object]],
-        permissions: ApiPermissions,
-    ) -> None:
-        self._service = service
-        self._refresh_runs = refresh_runs
-        self._permissions = permissions
+    def report() -> Steps[HttpResponse]:
+        alerts = service()
+        of_jobs = yield from alerts.job_problems()
+        return (yield from json_response_in_steps(alerts.problems(of_jobs)))
 
-    def register(self, routes: FeatureRoutes) -> None:
-        """Register the routes."""
-        routes.get("/v1/problems", self._problems)
-        routes.get("/v1/drift", self._drift)
-        routes.post("/v1/test-alert", self._test_alert, reason="sends a message")
+    def problems(request: HttpRequest) -> HttpResponse:
+        async def refresh_and_report() -> HttpResponse:
+            await refresh_runs()  # a Pub/Sub message may have been lost
+            return await respond_in_slices(request, report())
 
-    def _drift(self, _request: HttpRequest) -> HttpResponse:
-        return HttpResponse(200, json_line(self._service().drift(), internal_fields))
+        return deferred(refresh_and_report) if request.query == "refresh" else sliced(request, report)
 
-    def _problems(self, request: HttpRequest) -> HttpResponse:
-        """Respond with the cluster's current problems, such as failed jobs.
-
-        With `?refresh`, first read the job runs from Redis, in case a Pub/Sub message was lost.
-        """
-        if request.query == "refresh":
-            return deferred(lambda: self._refreshed_problems(request))
-        return sliced(request, self._report)
-
-    async def _refreshed_problems(self, request: HttpRequest) -> HttpResponse:
-        await self._refresh_runs()
-        return await respond_in_slices(request, self._report())
-
-    def _report(self) -> Steps[HttpResponse]:
-        service = self._service()
-        of_jobs = yield from service.job_problems()
-        return (yield from json_response_in_steps(service.problems(of_jobs)))
-
-    def _test_alert(self, request: HttpRequest) -> HttpResponse:
-        """Check the client's permission at once, and send a test alert asynchronously."""
-        if denial := self._permissions.control_denial_reason(request.peer):
-            return self._permissions.deny(request, denial)
-        return deferred_action(self._send_test_alert)
-
-    async def _send_test_alert(self) -> HttpResponse:
-        errors = await self._service().send_test()
+    async def send_test_alert() -> HttpResponse:
+        errors = await service().send_test()
         return json_response(200, {"results": [{"delivered": not text, "error": text} for text in errors]})
+
+    def test_alert(request: HttpRequest) -> HttpResponse:
+        denial = permissions.control_denial_reason(request.peer)
+        return permissions.deny(request, denial) if denial else deferred_action(send_test_alert)
+
+    routes.get("/v1/problems", problems)
+    routes.get("/v1/drift", lambda _: HttpResponse(200, json_line(service().drift(), internal_fields)))
+    routes.post("/v1/test-alert", test_alert, reason="sends a message")

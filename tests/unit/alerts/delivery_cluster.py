@@ -6,7 +6,8 @@ from dataclasses import dataclass, field, replace
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.engine import AlertEngine
 from leader.alerts.messages import AlertMessage
-from leader.alerts.notification_policy import CHECKS_PER_MINUTE, COMMAND_TIMEOUT_MS, Notification
+from leader.alerts.notification_policy import Notification
+from leader.alerts.senders import CHECKS_PER_MINUTE, COMMAND_TIMEOUT_MS
 from leader.base.steps import run_at_once
 from leader.model.cluster_state import DeliveryFailure
 from tests.simulation.alert_cluster import AlertCluster, update_engine

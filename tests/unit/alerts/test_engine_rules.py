@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.alert_log import AlertLog
-from leader.alerts.engine import BASELINE_KEY, AlertEngine
+from leader.alerts.engine import AlertEngine
 from leader.alerts.notification_policy import Alert, AlertDeliveryRecord
 from leader.alerts.resolution import find_resolution
-from leader.alerts.tables import SharedAlertEngineState
+from leader.alerts.tables import BASELINE_KEY, SharedAlertEngineState
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.steps import run_at_once
 from leader.model.gap import late_nonce_prefix
@@ -88,18 +88,18 @@ def test_lost_majority_is_reported_by_the_planned_nodes(cluster, planned, receiv
     cluster.tables.baseline.put(BASELINE_KEY, SharedAlertEngineState(0, outage_senders=(planned,)))
     if is_closed is not None:
         cluster.tables.put(Alert(problem, START_MS, is_closed=is_closed))
-    assert AlertEngine(cluster.tables, receivers).is_sender(cluster.state("b"), problem) is is_sender
+    assert AlertEngine(cluster.tables, receivers).senders.is_sender(cluster.state("b"), problem) is is_sender
 
 
 def test_local_problem_of_a_dead_node_is_taken_over_only_by_a_settled_node(cluster):
     """Just after its start, a node may not have seen the other one yet."""
     problem = Problem("no-majority", "no majority", node="b")
-    assert not cluster.machines["a"].engine.is_sender(cluster.state("a"), problem)
+    assert not cluster.machines["a"].engine.senders.is_sender(cluster.state("a"), problem)
     cluster.power_off("b")
     state, started = cluster.state("a"), AlertEngine(cluster.tables, ["pager"])
     for uptime_ms, is_sender in ((HOUR_MS, False), (HOUR_MS + 1, False), (HOUR_MS + MINUTE_MS, True)):
         run_at_once(started.update(state, [], uptime_ms))
-        assert started.is_sender(state, problem) is is_sender
+        assert started.senders.is_sender(state, problem) is is_sender
 
 
 @pytest.mark.parametrize(
