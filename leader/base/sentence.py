@@ -1,6 +1,6 @@
 """Sentences that know which of their words are names and times, so that each reader gets its own form.
 
-    text = Sentence(t"{name:node} has been paused since {at_ms:time}")
+    text = Sentence(t"{name:node} has been paused since {utc_iso(at_ms):time}")
 
 As a string, for a pipe, an alert or JSON, that is "web1.example.com has been paused since
 2026-01-31T12:00:00Z". A screen calls `reword`, and shows "web1 has been paused since 2026-01-31 13:00:00
@@ -16,11 +16,10 @@ from string import Formatter
 from typing import Any, NamedTuple, Self
 lazy from string.templatelib import Template
 
-from leader.base.clock import utc_iso
 from leader.base.plurals import MAX_LISTED_NAMES
 
 MARKS = "node", "server", "job", "election", "time", "limit"
-"""A `time` is in UTC, or Unix milliseconds. A `limit` is the duration that a slow run has exceeded."""
+"""A `time` is in UTC, as from `utc_iso`. A `limit` is the duration that a slow run has exceeded."""
 
 
 class Mention(NamedTuple):
@@ -109,7 +108,7 @@ def _split(piece: Template | Part) -> Iterator[Part]:
 
 def _interpolate(value: Any, mark: str) -> Sequence[Part]:  # noqa: ANN401 - whatever a t-string may have
     if mark in MARKS:
-        return [Mention(mark, utc_iso(value) if isinstance(value, int) else value)]
+        return [Mention(mark, value)]
     if mark[:-1] in MARKS:
         return list_mentions(mark[:-1], value).parts
     return value.parts if isinstance(value, Sentence) and not mark else [format(value, mark)]

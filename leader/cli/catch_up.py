@@ -4,6 +4,7 @@ import os
 
 from leader.api.client import Client
 from leader.api.job_control import fetch_missed_runs
+from leader.base.clock import utc_iso
 from leader.base.sentence import Sentence
 from leader.cli.job_argument import fetch_names
 from leader.cli.output import print_note
@@ -34,8 +35,8 @@ def catch_up_missed_runs(agent: Client) -> int:
         names = fetch_names(agent)
         for run in runs:
             if run.obstacle:
-                start = Sentence(t"the run of {names.shown_name(run.job)} that was due at {run.tick_ms:time}")
-                print_note(start + f" waits: {run.obstacle}")
+                name, due = names.shown_name(run.job), utc_iso(run.tick_ms)
+                print_note(Sentence(t"the run of {name} that was due at {due:time} waits: {run.obstacle}"))
         if not runs:
             print_note("there is no missed run to catch up")
     return Launcher(fetch_runs, agent.socket_path, print_note, print_progress).launch(runs)

@@ -97,7 +97,8 @@ def describe_run(name: str, run: JobRunSummary) -> str:
     verb = RESULT_VERBS.get(run.state, f"was {describe_state(run, {})}")
     code = f" with exit code {run.code}" if run.state == RunState.FAILED else ""
     duration = "" if run.duration_ms is None else f" after {short_duration(run.duration_ms)}"
-    return Sentence(t"{name} {verb} on {run.node:node}{code}{duration} (started {run.started_ms:time})")
+    started = utc_iso(run.started_ms)
+    return Sentence(t"{name} {verb} on {run.node:node}{code}{duration} (started {started:time})")
 
 
 def runs_of_job(job: JobStatus, notes: JobRunNotes, logged: Iterable[ListedRun]) -> list[ListedRun]:

@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 from typing import Any
 
+from leader.base.documents import internal_fields
 from leader.base.sentence import Sentence
 from leader.base.snapshot import (
     NO_MAJORITY_SEEN,
@@ -290,7 +291,7 @@ VACANT = replace(
 
 def document() -> dict[str, Any]:
     """Return `CLUSTER` as an API document."""
-    return json.loads(json_line(CLUSTER))
+    return json.loads(json_line(CLUSTER, internal_fields))
 
 
 def large(elections: int, nodes: int) -> ClusterStatusView:

@@ -10,6 +10,7 @@ from leader.model.job_status import (
     JobStatusReport,
 )
 from leader.problems.model import Problem, ProblemReport
+from tests.support.job_words import job_words
 
 WALL_MS = 1_795_593_130_000
 """2026-11-25, 07:52:10."""
@@ -38,7 +39,9 @@ JOBS = JobStatusReport(
     ),
 )
 PROBLEMS = ProblemReport(
-    "web-2", WALL_MS, (Problem("failed", "send-mails failed on web-1", election="default", job="send-mails"),)
+    "web-2",
+    WALL_MS,
+    (Problem("failed", **job_words("send-mails", "failed on web-1"), election="default", job="send-mails"),),
 )
 TASKS = ("invoices", "stock", "sitemap")
 UNNAMED_COMMANDS = {

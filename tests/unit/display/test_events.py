@@ -41,7 +41,7 @@ def runs(*results, election="default"):
 def test_events_match_their_recording():
     """Only an unplanned change of leader is yellow, and only a failure of a job is red."""
     stream = [
-        {"event": "paused", "at": AT, "reason": f"since {AT}", "by": "root", "for_ms": None, "uid": 7},
+        {"event": "paused", "at": AT, "reason": "audit", "due": AT, "by": "root", "for_ms": None, "uid": 7},
         {"event": "job-disabled", "at": AT, "job": "php-5ge4jrtqge", "election": "reports"},
         {"event": "resumed", "at": AT, "election": "default"},
     ]

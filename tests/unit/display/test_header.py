@@ -63,7 +63,7 @@ def test_summaries_fill_the_header_as_recorded():
     outage = overview_data(NO_MAJORITY)
     cases = {
         "healthy": header(services=services),
-        "observer and stopped node": header(view=detailed(with_nodes({}, observer), stopped)),
+        "observer and stopped node": header(view=replace(with_nodes({}, observer), **stopped)),
         "no node is ready": header(view=with_nodes(silent)),
         "a server is down": header(view=SERVER_DOWN),
         "nine elections": header(view=elections, height=36),

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.sentence import Sentence
 from leader.display.health import evaluate_health, format_plugin_output
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem
@@ -124,10 +125,11 @@ def test_pipe_gets_all_problems_of_a_kind_with_exact_names_while_they_fit() -> N
     """A monitoring system may search for them. A terminal gets short names and local times."""
     host, at = LONG_NAME.format(1), "2026-11-25T07:00:00Z"
     outage = Problem(ProblemKind.NO_MAJORITY, "no majority", own_remedy="start it")
+    twin = Problem(ProblemKind.NODE_TWIN, Sentence(t"{host:node} at {at:time}"))
 
     def texts(fault: str) -> list[str]:
         down = Problem(ProblemKind.SERVER_DOWN, fault, subject="db")
-        verdict = with_problems(outage, down, Problem(ProblemKind.NODE_TWIN, f"{host} at {at}"))
+        verdict = with_problems(outage, down, twin)
         verdict = replace(verdict, view=replace(verdict.view, node=host))
         return [
             text_of(verdict, is_terminal=each).removeprefix("LEADER CRITICAL - ") for each in (False, True)

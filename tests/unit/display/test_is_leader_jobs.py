@@ -14,6 +14,7 @@ from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobDisableRecord, JobRunSummary
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict
+from tests.support.job_words import job_words
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.display.job_examples import JOBS, WALL_MS
 from tests.unit.display.panel_examples import LEADING, PLAIN_JOB, THREE
@@ -23,7 +24,7 @@ REPORT = replace(JOBS, jobs=(PLAIN_JOB,))
 NAMES = AnnotationReport(short_names={PLAIN_JOB.job: "sync_orders"})
 LOST = Problem(
     "lost-runs",
-    "sync_orders missed a run",
+    **job_words("sync_orders", "missed a run"),
     election="default",
     job=PLAIN_JOB.job,
     at_ms=WALL_MS,
@@ -85,7 +86,7 @@ async def test_every_screen_shows_an_ended_run_with_its_node_and_no_success() ->
 
 def test_note_about_a_personal_job_has_its_name_instead_of_its_alias() -> None:
     """The alert about it has only the line, and sends its reader to this list."""
-    missed = replace(LOST, kind="missed", fault="crontabs/guest:3 was missed")
+    missed = replace(LOST, kind="missed", **job_words("crontabs/guest:3", "was missed"))
     text = render(*job_notes(summarize_jobs(REPORT, [missed])), width=200)
     assert f"{PLAIN_JOB.job} was missed" in text
 

@@ -10,7 +10,7 @@ from leader.display.top.cluster_panels import cluster_panels
 from leader.display.top.election_panel import election_panel
 from leader.display.top.layout import Layout
 from leader.display.web.cluster_tiles import cluster_tiles
-from tests.unit.display.examples import AWS, PAST, TERM, detailed
+from tests.unit.display.examples import AWS, PAST, TERM
 from tests.unit.display.job_examples import WALL_MS
 from tests.unit.display.node_examples import FAULTS, STOPPED, with_third_node
 from tests.unit.display.rendering import render
@@ -62,7 +62,7 @@ def test_remark_that_does_not_fit_is_left_out_rather_than_cut() -> None:
 
 def test_stopped_node_takes_a_free_row_or_is_counted() -> None:
     """It is not among the three nodes of the title."""
-    view = detailed(AWS, STOPPED)
+    view = replace(AWS, **STOPPED)
     assert panel_lines(view, 4)[8].startswith("│ web-0 stopped 2h ago │")
     lines = panel_lines(view, 3)
     assert " 3 nodes " in lines[4]

@@ -16,6 +16,7 @@ from leader.model.run_log import ListedRun, RunListing
 from leader.problems.model import Problem
 from leader.problems.slow_runs import describe_slow_run
 from leader.problems.verdict import Verdict
+from tests.support.job_words import job_words
 from tests.unit.display.examples import HEALTHY
 from tests.unit.display.job_examples import FAILED, JOBS, PROBLEMS, SCHEDULED, WALL_MS
 from tests.unit.display.rendering import render
@@ -29,7 +30,7 @@ RUNNING_JOB = replace(SCHEDULED, running=(ACTIVE,), recent=("running",))
 
 def problem_of(job: str, kind: str = "missed", outcome: str = "was missed", **fields) -> Problem:
     """Return a job's problem."""
-    return Problem(kind, f"{job} {outcome}", election="default", job=job, **fields)
+    return Problem(kind, **job_words(job, outcome), election="default", job=job, **fields)
 
 
 @pytest.mark.parametrize(
@@ -67,9 +68,7 @@ def test_screens_give_a_slow_runs_present_age(limit_ms: int, limit: str) -> None
     outcome = describe_slow_run(
         JobHistory(("archive", "default")), run, RunTicket("active", slow_after_ms=limit_ms)
     )
-    problem = Problem.from_json(
-        problem_of("archive", "slow", outcome, at_ms=ACTIVE.started_ms + limit_ms).to_json()
-    )
+    problem = problem_of("archive", "slow", outcome, at_ms=ACTIVE.started_ms + limit_ms)
     job = JobStatusPresenter(RUNNING_JOB, problem, WALL_MS)
     sentence = f"archive is slow on web-1: still running after 9m, expected within {limit}"
     assert describe_problem(problem, WALL_MS) == f"job {sentence}"

@@ -8,6 +8,7 @@ import pytest
 from rich.cells import cell_len
 
 from leader.base.durations import SECOND_NS
+from leader.base.sentence import Sentence
 from leader.base.snapshot import LeadershipHistoryView
 from leader.display.job_list import JobStatusPresenter
 from leader.display.short_names import ShortNames
@@ -277,7 +278,8 @@ async def test_no_screen_of_the_overview_or_its_panes_has_a_domain_a_term_or_a_b
     )
     agent = agent_with_jobs(view, job_count)
     agent.past = LeadershipHistoryView(tuple(replace(it, node=it.node + domain) for it in HISTORY), ())
-    agent.problems = (Problem("drift", f"web-3{domain} differs", own_remedy=f"repair web-3{domain}"),)
+    node = Sentence(t"{view.nodes[2].name:node}")
+    agent.problems = (Problem("drift", node + " differs", own_remedy="repair " + node),)
     async with top(agent, size) as pilot:
         await eventually(lambda: pilot.app.state.history == agent.past)
         for key in "012345":
@@ -289,7 +291,8 @@ async def test_no_screen_of_the_overview_or_its_panes_has_a_domain_a_term_or_a_b
 async def test_nodes_pane_has_the_state_and_the_reason_of_the_panel() -> None:
     """The filter also finds a node by its exact name."""
     name = "ip-10-0-1-23.eu-west-1.compute.internal"
-    view = replace(THREE, nodes=(*THREE.nodes[:2], replace(THREE.nodes[2], name=name, reason="cron is hung")))
+    hung = replace(THREE.nodes[2], name=name, reason="cron is hung", cron_fault="silent")
+    view = replace(THREE, nodes=(*THREE.nodes[:2], hung))
     async with top(agent_with_jobs(view, 1), (140, 40)) as pilot:
         for keys, caption in ((["0"], "3 nodes"), (["2", "/", *"compute", "enter"], "1 of 3 nodes")):
             await pilot.press(*keys)
@@ -380,8 +383,9 @@ def test_timeline_is_unknown_since_the_majority_was_lost() -> None:
 
 def test_nodes_and_servers_list_their_problems_first_in_coloured_frames() -> None:
     """The input has them last."""
-    silent, broken = replace(THREE.nodes[2], seen_ms_ago=79_000), "cron is not running on web-2"
-    view = replace(SERVER_DOWN, nodes=(THREE.nodes[0], replace(THREE.nodes[1], reason=broken), silent))
+    silent = replace(THREE.nodes[2], seen_ms_ago=79_000)
+    broken = replace(THREE.nodes[1], reason="cron is not running on web-2", cron_fault="silent")
+    view = replace(SERVER_DOWN, nodes=(THREE.nodes[0], broken, silent))
     lines = cluster_panels(view, Layout(100, 24, 3))
     assert words_of(lines)[1:4] == [
         "│ web-2 cron fault cron is not running … ││ c silent for 40s │",

@@ -59,8 +59,8 @@ def test_sentence_gets_short_names_and_keeps_the_port():
     """The port tells the server from the node of the same name."""
     first, second, third = HOSTS
     server = f"{first}:7380/0"
-    text = t"{first:node} is down, and Redis server {server:server} refuses {second:node}'s login on {third:node}."
-    assert AWS.render(Sentence(text)) == (
+    start = t"{first:node} is down, and Redis server {server:server} refuses "
+    assert AWS.render(Sentence(start, t"{second:node}'s login on {third:node}.")) == (
         "ip-10-0-1-23 is down, and Redis server ip-10-0-1-23:7380 refuses "
         "ip-10-0-2-23's login on ip-10-0-3-23."
     )

@@ -9,6 +9,7 @@ from leader.display.verdict import verdict_messages
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.verdict import Verdict, fold_lost_runs
+from tests.support.job_words import job_words
 from tests.unit.display.examples import CLUSTER
 
 DUMP = Problem(
@@ -16,7 +17,7 @@ DUMP = Problem(
 )
 PERSONAL = Problem(
     ProblemKind.LOST_RUNS,
-    "crontabs/guest:3 was missed",
+    **job_words("crontabs/guest:3", "was missed"),
     job="call-555-aaaaaaaaaa",
     subject="missed",
     job_alias="crontabs/guest:3",
