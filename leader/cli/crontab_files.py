@@ -7,9 +7,9 @@ from functools import partial
 from pathlib import Path
 
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.doctor.cron_chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
-from leader.doctor.cron_lock_rules import find_flock_lines
-from leader.doctor.crontab import check_crontab
+from leader.doctor.cron.chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
+from leader.doctor.cron.lint import check_crontab
+from leader.doctor.cron.lock_rules import find_flock_lines
 from leader.errors import UsageError, describe_error
 from leader.guards.crontab_shell import current_user
 from leader.jobs.crontab.crontab_file import (
@@ -88,7 +88,7 @@ def without_ignored_copies(
     privileged = [file for file in files if is_privileged(file.name, host)]
     if all(file.is_accepted(host) for file in privileged):
         return files
-    scanner = CrontabFileScanner(host, elections, UTC, critical_problems=lambda *_: ())
+    scanner = CrontabFileScanner(host, elections, UTC, critical_findings=lambda *_: ())
     names = [file.name for file in privileged]
     scans = map_isolated(scanner.scan, names, max_cpu_s=MAX_CPU_S, timeout_s=TIMEOUT_S)
     copies = ignored_copies([scan for scan in scans if not isinstance(scan, IsolatedFailure)])

@@ -3,7 +3,7 @@
 The rules evaluate facts that other modules collect; their only I/O is reading crontabs and looking up
 programs and users. The text of a finding must be enough to fix the problem.
 
-Read `crontab.py` first, which runs the `cron_*_rules.py`. `instances.py`, `nodes.py` and `this_node.py` have
+`cron/` has the rules for crontabs. `instances.py`, `nodes.py` and `this_node.py` have
 the rules for the cluster, and `cli/doctor.py` collects their facts. `known_problems.py` relates the findings
 to the problems of the agent.
 """

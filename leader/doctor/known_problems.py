@@ -13,7 +13,7 @@ from leader.base.sanitize import printable
 from leader.doctor import DoctorFinding
 from leader.problems.kinds import DOCTOR, ProblemKind, ProblemVariant
 from leader.problems.model import Problem
-from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.error_replies import RedisFailureKind
 from leader.redis_client.server_faults import SILENT_KINDS
 
 type Matcher = Callable[[DoctorFinding, Problem], bool]
@@ -74,9 +74,9 @@ _CRON = ProblemKind.CRON_DOWN, ProblemKind.COMMAND_MISSING
 _LOST_NODES = ProblemKind.SERVER_DOWN, ProblemKind.NO_SPARE, ProblemKind.NO_LEADER
 # A dead machine causes these in turn, so the agent and the doctor may each see another one.
 INCIDENT_CODES = ("agent-frozen", "agent-suspended", "agent-clock-jumped")
-_NO_CONNECTION = RedisProblemKind.REFUSED, *SILENT_KINDS
+_NO_CONNECTION = RedisFailureKind.REFUSED, *SILENT_KINDS
 RESTATEMENTS = {
-    **{f"instance-{kind}": Restatement(_SERVER, _same_server_fault) for kind in RedisProblemKind},
+    **{f"instance-{kind}": Restatement(_SERVER, _same_server_fault) for kind in RedisFailureKind},
     **{f"instance-{kind}": Restatement(_SERVER, _same_server) for kind in _NO_CONNECTION},
     "configuration-note": Restatement((ProblemKind.PORT_CLOSED,), _same_remedy),
     "instance-rights": Restatement(_SERVER, _same_server, is_more_exact=True),

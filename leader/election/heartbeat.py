@@ -11,7 +11,7 @@ from leader.election import wire
 from leader.election.rules.calls import HeartbeatReply, LeaseRequest, QuorumCompatibilityKey, run_id_of
 from leader.election.wire import RefusedRedisHeartbeatReply
 from leader.redis_client.client import RedisServerClient
-from leader.redis_client.problems import RedisRefusalError, explain_eligibility
+from leader.redis_client.failures import RedisRefusalError, explain_eligibility
 from leader.redis_client.script import LuaScript
 
 HEARTBEAT_SCRIPT = LuaScript.from_file(Path(__file__).with_name("beat.lua"))

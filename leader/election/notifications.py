@@ -27,7 +27,7 @@ from leader.election.rules.events import ElectorEvent, HandoverAnnounced
 from leader.election.wire import encode_announcement
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.redis_client.client import RedisServerClient
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 
 BATCH_DELAY_S = 0.02
 """How long a notification may wait to be batched; small compared with the shortest lease."""
@@ -214,4 +214,4 @@ class HandoverAnnouncer:
 def _has_low_latency(worker: RedisElectionWorker) -> bool:
     """Return whether the server is healthy and has low latency."""
     round_trip_ns = worker.round_trips.median_ns
-    return worker.problem is None and round_trip_ns is not None and round_trip_ns <= MAX_ROUND_TRIP_NS
+    return worker.failure is None and round_trip_ns is not None and round_trip_ns <= MAX_ROUND_TRIP_NS

@@ -38,7 +38,7 @@ class RedisWorkerGroup:
             worker.deregister()
         await self.wait_for_replies()
         unresponsive = [
-            worker.name for worker in self.workers.values() if worker.problem or not worker.is_idle
+            worker.name for worker in self.workers.values() if worker.failure or not worker.is_idle
         ]
         if was_leader and unresponsive:
             log.warning(

@@ -14,8 +14,8 @@ from leader.membership.reader import (
     registry_from_cache,
 )
 from leader.redis_client.client import RedisServerClient
+from leader.redis_client.failures import RedisRequestError
 from leader.redis_client.paging import AdaptivePageSize
-from leader.redis_client.problems import RedisRequestError
 
 MIN_PAGE_NODES, MAX_PAGE_NODES = 10, 100
 """Payloads per HMGET. The maximum keeps it below the reply size limit."""
@@ -81,5 +81,5 @@ async def forget_on_all_servers(
         try:
             await forget_on_server(instance, node, timeout_ns, age_ms)
         except RedisRequestError as error:
-            failures[instance.name] = error.problem.message
+            failures[instance.name] = error.failure.message
     return failures

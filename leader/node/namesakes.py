@@ -22,7 +22,7 @@ from leader.base.logs import log
 from leader.base.scheduling import wait_for_event
 from leader.election.rules.events import Instant
 from leader.election.worker import RedisElectionWorker
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 
 INTERVAL_S = 1.0
 """Well below the time after which a run without a process counts as interrupted."""
@@ -102,7 +102,7 @@ class NamesakeTracker:
 
     async def _publish(self, worker: RedisElectionWorker, text: str) -> bool:
         """Return False if another attempt might succeed."""
-        if worker.problem is not None:
+        if worker.failure is not None:
             return False
         command = methodcaller("execute", "PUBLISH", worker.instance.keyspace.namesake_channel, text)
         try:

@@ -145,7 +145,7 @@ class NodeRegistryEntryBuilder:
 
     def _build(self, now: Instant) -> NodeRegistryEntry:
         responding = responding_workers(self.workers, now)
-        untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
+        untried = [worker for worker in self.workers.values() if not (worker.failure or worker.replied_at)]
         forbidden, pause = self.eligibility.reasons, self.current_pause()
         is_exiting = isinstance(pause, PauseBeforeExit)
         is_sync_failing = bool(self.records.sync_problem)

@@ -12,7 +12,7 @@
     paging.py         page sizes that adapt to the link
     connection.py     the redis-py subclasses: pipelined requests, no retries, limited reply size
     pubsub.py         the reconnecting subscriber
-    problems.py       messages for connection failures; error_replies.py has those for error replies
+    failures.py       messages for connection failures; error_replies.py has those for error replies
     executable.py     lookup of the server executable
 
 Read `client.py` first. Each feature keeps its requests beside its script, as `leader/election/heartbeat.py`

@@ -21,12 +21,12 @@ MINIMAL_ACL = (
 """The ACL SETUSER rules that one cluster's agents, `doctor` and `quorum` need."""
 
 
-class RedisProblemKind(StrEnum):
-    """The category of a Redis server problem."""
+class RedisFailureKind(StrEnum):
+    """The category of a Redis server failure."""
 
     NOT_AUTHENTICATED = "not-authenticated"
-    WRONG_PASSWORD = "wrong-password"  # noqa: S105  a kind of problem
-    NO_PASSWORD_SET = "no-password-set"  # noqa: S105  a kind of problem
+    WRONG_PASSWORD = "wrong-password"  # noqa: S105  a kind of failure
+    NO_PASSWORD_SET = "no-password-set"  # noqa: S105  a kind of failure
     NO_PERMISSION = "no-permission"
     PROTECTED = "protected"
     REPLICA = "replica"
@@ -63,12 +63,12 @@ class RedisProblemKind(StrEnum):
 
 @immutable
 class RedisErrorMessageRule:
-    """A rule that maps Redis errors matching `pattern` to a problem category and a user-facing message.
+    """A rule that maps Redis errors matching `pattern` to a failure category and a user-facing message.
 
     The message may put a group of the pattern into a recommended command, so a group matches only a name.
     """
 
-    kind: RedisProblemKind
+    kind: RedisFailureKind
     pattern: str
     template: str
 
@@ -93,180 +93,180 @@ SENTINEL_ERROR = "LEADERSENTINEL"
 """The client raises this itself. A Sentinel runs no scripts, and would only report an unknown command."""
 
 ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
-    RedisErrorMessageRule(RedisProblemKind.SENTINEL, SENTINEL_ERROR, _A_SENTINEL),
+    RedisErrorMessageRule(RedisFailureKind.SENTINEL, SENTINEL_ERROR, _A_SENTINEL),
     RedisErrorMessageRule(
-        RedisProblemKind.INCOMPLETE_INFO,
+        RedisFailureKind.INCOMPLETE_INFO,
         r"LEADERINFO (?P<field>\w+)",
         "Redis server {name} reports no {field} in INFO, which each vote must check, so it cannot vote"
         + _OTHER_PROVIDER,
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.KEY,
+        RedisFailureKind.KEY,
         r"LEADERKEY wrongtype (?P<key>[\w.:-]+)",
         "Redis server {name} has another program's data under the key {key}; move that program elsewhere, "
         "then remove it with: DEL {key}",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.KEY,
+        RedisFailureKind.KEY,
         r"LEADERKEY unreadable (?P<key>[\w.:-]+)",
         "Redis server {name} has data under the key {key} that leader did not write; "
         "find out which program did, then remove it with: DEL {key}",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.KEY,
+        RedisFailureKind.KEY,
         r"LEADERKEY newer (?P<key>[\w.:-]+)",
         "Redis server {name} has a record from a newer version of leader under {key}; upgrade this node",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PERMISSION,
+        RedisFailureKind.NO_PERMISSION,
         r"LEADERCOMMAND (?P<command>\w+) .*(?:can't run this command|no permissions to run)",
         _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PERMISSION,
+        RedisFailureKind.NO_PERMISSION,
         r"no permissions to run the '(?P<command>[\w|-]+)' command",
         _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PERMISSION,
+        RedisFailureKind.NO_PERMISSION,
         r"can't run this command or subcommand",
         _NOT_ALLOWED + "run a command of the script" + _GRANT + MINIMAL_ACL,
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PERMISSION,
+        RedisFailureKind.NO_PERMISSION,
         r"(?i)(?:can't publish to|permissions to access).* channel",
         _NOT_ALLOWED + "use the channel for notices" + _GRANT + "&leader:{cluster}:*",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PERMISSION,
+        RedisFailureKind.NO_PERMISSION,
         r"(?i)(?:can't access at least one of the keys|permissions to access.* key)",
         _NOT_ALLOWED + "use leader's keys" + _GRANT + "~leader:{cluster}:*",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PERMISSION,
+        RedisFailureKind.NO_PERMISSION,
         r"NOPERM|ACL failure",
         _NOT_ALLOWED + "run all commands that an agent needs" + _GRANT + MINIMAL_ACL,
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.PROTECTED,
+        RedisFailureKind.PROTECTED,
         r"DENIED|protected mode",
         "Redis server {name} is in protected mode, so it serves its own machine only; set a password there "
         "(requirepass) and here (password_file), or protected-mode no there in a network that you trust",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NO_PASSWORD_SET,
+        RedisFailureKind.NO_PASSWORD_SET,
         r"without any password configured|no password is set",
         "Redis server {name} has no password, but this node sends one; set requirepass there, "
         "or remove password_file and the password in the URL here",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.WRONG_PASSWORD,
+        RedisFailureKind.WRONG_PASSWORD,
         r"WRONGPASS|(?i:invalid password|invalid username)",
         "Redis server {name} refuses the password or the user name, or has disabled that user; "
         "correct username and password_file under [quorum], or the URL, where a colon must precede "
         "the password, as in redis://:PASSWORD@HOST",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.NOT_AUTHENTICATED,
+        RedisFailureKind.NOT_AUTHENTICATED,
         r"NOAUTH|(?i:authentication required)",
         "Redis server {name} requires a password; "
         "set password_file (and username, with an ACL user) under [quorum]",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.REPLICA,
+        RedisFailureKind.REPLICA,
         r"MASTERDOWN",
         "Redis server {name} is a replica that has lost its primary, so it cannot vote; "
         "unless a failover is in progress, list an independent primary instead",
     ),
-    RedisErrorMessageRule(RedisProblemKind.REPLICA, r"READONLY", _A_REPLICA),
+    RedisErrorMessageRule(RedisFailureKind.REPLICA, r"READONLY", _A_REPLICA),
     RedisErrorMessageRule(
-        RedisProblemKind.LOADING,
+        RedisFailureKind.LOADING,
         r"LOADING",
         "Redis server {name} is still loading its data from disk; wait until it has, or empty it: "
         "a server needs no data to vote",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.BUSY,
+        RedisFailureKind.BUSY,
         r"\bBUSY\b.*[Yy]ou can only call (?P<ends>[A-Z][A-Z ]*[A-Z](?: or [A-Z][A-Z ]*[A-Z])*)",
         "Redis server {name} is blocked by a script or function that runs for too long; end it there, "
         "as the server says, with {ends}",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.BUSY,
+        RedisFailureKind.BUSY,
         r"\bBUSY\b",
         "Redis server {name} is blocked by a script that runs for too long; end it there with SCRIPT KILL",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.OUT_OF_MEMORY,
+        RedisFailureKind.OUT_OF_MEMORY,
         r"\bOOM\b|(?i:out of memory)",
         "Redis server {name} is full and refuses writes; raise maxmemory there, or move other data elsewhere",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.CANNOT_SAVE,
+        RedisFailureKind.CANNOT_SAVE,
         r"MISCONF.* AOF",
         "Redis server {name} refuses writes because it cannot write its append-only file; free space there, "
         "or CONFIG SET appendonly no (and CONFIG REWRITE): leases do not need its disk",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.CANNOT_SAVE,
+        RedisFailureKind.CANNOT_SAVE,
         r"MISCONF",
         "Redis server {name} refuses writes because it cannot save to its disk; free space there, "
         "or set stop-writes-on-bgsave-error no: leases do not need its disk",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.TOO_FEW_REPLICAS,
+        RedisFailureKind.TOO_FEW_REPLICAS,
         r"NOREPLICAS",
         "Redis server {name} refuses writes for lack of replicas; set min-replicas-to-write 0 there: "
         "leases do not need replicas",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.SCRIPT_WRITES,
+        RedisFailureKind.SCRIPT_WRITES,
         r"(?i)write commands not allowed after non deterministic commands",
         "Redis server {name} does not let scripts write after calling TIME; "
         "CONFIG SET lua-replicate-commands yes there (and CONFIG REWRITE)",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.CLUSTER,
+        RedisFailureKind.CLUSTER,
         r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot|in cluster mode)",
         _A_CLUSTER,
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.SCRIPT_FORGOTTEN,
+        RedisFailureKind.SCRIPT_FORGOTTEN,
         r"NOSCRIPT|No matching script",
         "Redis server {name} forgets scripts as soon as they are loaded; list a plain server, "
         "not a proxy that spreads commands over several",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.KEY,
+        RedisFailureKind.KEY,
         r"WRONGTYPE",
         "Redis server {name} has another program's data under one of the keys leader:{cluster}:*; "
         "find it with: redis-cli --scan --pattern 'leader:{cluster}:*', then remove it with DEL",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.TOO_MANY_CLIENTS,
+        RedisFailureKind.TOO_MANY_CLIENTS,
         r"max number of clients",
         "Redis server {name} has reached its client limit; raise maxclients there, or close idle clients",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.UNKNOWN_COMMAND,
+        RedisFailureKind.UNKNOWN_COMMAND,
         r"LEADERCOMMAND (?P<command>\w+) .*(?i:unknown|unsupported|not (?:allowed|available|supported))",
         "Redis server {name} does not let scripts call {COMMAND}, which each vote needs, so it cannot vote"
         + _OTHER_PROVIDER,
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.UNKNOWN_COMMAND,
+        RedisFailureKind.UNKNOWN_COMMAND,
         r"(?i:unknown command)\W+(?P<command>[\w|]+)",
         "Redis server {name} does not know the command {COMMAND}, so it cannot vote: it "
         "is a Sentinel, a proxy, "
         "or renames commands; list a plain server",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.UNKNOWN_COMMAND,
+        RedisFailureKind.UNKNOWN_COMMAND,
         r"(?i:unknown (?:Redis |Valkey )?command|command is not allowed from script)",
         "Redis server {name} blocks commands that leader's scripts need; list a plain server",
     ),
     RedisErrorMessageRule(
-        RedisProblemKind.DATABASE,
+        RedisFailureKind.DATABASE,
         r"(?i:DB index|invalid database)",
         "Redis server {name} has no such database; correct the number at the end of its URL, "
         "or raise databases there",
@@ -276,18 +276,18 @@ ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
 UNEXPECTED = "Redis server {name} answered with an unexpected error ({text}); see its log and its version"
 
 ELIGIBILITIES = {
-    "replica": (RedisProblemKind.REPLICA, _A_REPLICA),
-    "cluster": (RedisProblemKind.CLUSTER, _A_CLUSTER),
-    "sentinel": (RedisProblemKind.SENTINEL, _A_SENTINEL),
+    "replica": (RedisFailureKind.REPLICA, _A_REPLICA),
+    "cluster": (RedisFailureKind.CLUSTER, _A_CLUSTER),
+    "sentinel": (RedisFailureKind.SENTINEL, _A_SENTINEL),
     "evicts": (
-        RedisProblemKind.EVICTS,
+        RedisFailureKind.EVICTS,
         (
             "Redis server {name} may evict leases (maxmemory-policy {detail}), so it cannot vote; "
             "set maxmemory-policy noeviction or a volatile one there"
         ),
     ),
     "mode": (
-        RedisProblemKind.UNEXPECTED,
+        RedisFailureKind.UNEXPECTED,
         (
             "Redis server {name} runs in a mode that leader does not know ({detail}), so it cannot vote; "
             "list a plain server"

@@ -12,7 +12,7 @@ from leader.base.files import file_version
 from leader.base.scheduling import run_in_thread
 from leader.config.certificates import TlsFileError, client_context
 from leader.redis_client.endpoint import RedisCredentials
-from leader.redis_client.problems import RedisTlsFileError
+from leader.redis_client.failures import RedisTlsFileError
 
 type _Paths = tuple[str, ...]
 type _Key = tuple[_Paths, bool]

@@ -25,7 +25,7 @@ from leader.records.redis_calls import read_record_stamps
 from leader.redis_client import pubsub
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     TIMEOUT_NS,

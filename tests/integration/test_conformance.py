@@ -21,7 +21,7 @@ from leader.election.rules.calls import (
     PublishedLeaseRecord,
     RawNodeRegistryEntry,
 )
-from leader.redis_client.problems import RedisNoReplyError
+from leader.redis_client.failures import RedisNoReplyError
 from tests.integration.instances_on_servers import LeaseTestClient, admin, lease_client, servers
 from tests.integration.sequences import CALLERS, HeartbeatCall, Sequence, ServerFault
 from tests.integration.server_and_model import ServerAndModel

@@ -6,7 +6,7 @@ import pytest
 
 from leader.election.rules.calls import ObserveLease
 from leader.jobs.catch_up.data_epochs import read_data_epoch
-from leader.redis_client.problems import RedisRefusalError, RedisRequestError
+from leader.redis_client.failures import RedisRefusalError, RedisRequestError
 from tests.integration.instances_on_servers import TIMEOUT_NS, admin, lease_client, servers
 from tests.integration.job_requests import ask, claim
 from tests.integration.quorum_commands import assert_refused, run

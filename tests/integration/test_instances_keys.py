@@ -11,7 +11,7 @@ from leader.election.rules.calls import (
 )
 from leader.membership.client import forget_on_server
 from leader.membership.reader import MAX_NODES, MAX_SILENT_NODES
-from leader.redis_client.problems import RedisRefusalError
+from leader.redis_client.failures import RedisRefusalError
 from tests.integration.instances_on_servers import (
     MILLISECOND_NS,
     TIMEOUT_NS,

@@ -15,8 +15,8 @@ from leader.redis_client import fanout, pubsub
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.connector import CONNECT_TIMEOUTS, SILENCE_TIMEOUTS, UNANSWERED_REQUESTS
 from leader.redis_client.endpoint import RedisCredentials
-from leader.redis_client.error_replies import RedisProblemKind
-from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError, RedisRequestError
+from leader.redis_client.error_replies import RedisFailureKind
+from leader.redis_client.failures import RedisFailure, RedisNoReplyError, RedisRefusalError, RedisRequestError
 from tests.faults.proxy import Fault, Proxy
 from tests.integration.instances_on_servers import (
     MILLISECOND_NS,
@@ -83,7 +83,7 @@ async def time_out(client: LeaseTestClient) -> None:
     """Send a heartbeat that gets no reply."""
     with pytest.raises(RedisNoReplyError) as error:
         await client.send(timeout_ns=SHORT_TIMEOUT_NS)
-    assert error.value.problem.kind is RedisProblemKind.TIMEOUT
+    assert error.value.failure.kind is RedisFailureKind.TIMEOUT
 
 
 async def ping(connection: RedisConnection) -> str:
@@ -115,7 +115,7 @@ async def test_command_has_separate_timeouts_for_connecting_and_its_request(
         await time.skip(timeout_ns * 6 // 10)
         return await ping(connection)
 
-    async def request_after_silence(node: str, silence_ns: int) -> str | RedisProblem:
+    async def request_after_silence(node: str, silence_ns: int) -> str | RedisFailure:
         config = from_document(document, "test", node=node)
         proxy.misbehave(Fault.HOLD_REPLIES)
         requesting = asyncio.create_task(
@@ -129,9 +129,9 @@ async def test_command_has_separate_timeouts_for_connecting_and_its_request(
         return result
 
     assert await request_after_silence("slow", timeout_ns * 6 // 10) == "PONG"
-    problem = await request_after_silence("silent", 2 * timeout_ns)
-    assert isinstance(problem, RedisProblem)
-    assert problem.kind is RedisProblemKind.TIMEOUT
+    failure = await request_after_silence("silent", 2 * timeout_ns)
+    assert isinstance(failure, RedisFailure)
+    assert failure.kind is RedisFailureKind.TIMEOUT
 
 
 async def test_late_reply_is_discarded_and_its_connection_kept(client: LeaseTestClient, proxy: Proxy) -> None:

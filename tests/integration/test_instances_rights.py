@@ -5,8 +5,8 @@ import pytest
 from leader.config.load import from_document
 from leader.doctor.probe import make_probes
 from leader.election.rules.calls import LeaseVerdict, ObserveLease
-from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.redis_client.problems import RedisRefusalError
+from leader.redis_client.error_replies import MINIMAL_ACL, RedisFailureKind
+from leader.redis_client.failures import RedisRefusalError
 from tests.integration.instances_on_servers import (
     TIMEOUT_NS,
     admin,
@@ -45,10 +45,10 @@ async def test_disabled_lua_replicate_commands_is_reported(program: str) -> None
         async with lease_client(quorum.urls[0]) as client:
             with pytest.raises(RedisRefusalError) as refused:
                 await client.send(client.call(ObserveLease()), registration="me")
-            assert refused.value.problem.kind is RedisProblemKind.SCRIPT_WRITES
+            assert refused.value.failure.kind is RedisFailureKind.SCRIPT_WRITES
             servers_table = {"instances": {"a": quorum.urls[0]}}
             (probe,) = make_probes(from_document({"cluster": "test", "quorum": servers_table}, "", node="me"))
-            assert (await probe.examine(TIMEOUT_NS)).problem == refused.value.problem
+            assert (await probe.examine(TIMEOUT_NS)).failure == refused.value.failure
             admin(quorum, "CONFIG", "SET", "lua-replicate-commands", "yes")
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 

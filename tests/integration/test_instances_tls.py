@@ -8,8 +8,8 @@ import pytest
 
 from leader.election.rules.calls import LeaseVerdict, ObserveLease
 from leader.redis_client.endpoint import RedisCredentials
-from leader.redis_client.error_replies import RedisProblemKind
-from leader.redis_client.problems import RedisNoReplyError, RedisProblem
+from leader.redis_client.error_replies import RedisFailureKind
+from leader.redis_client.failures import RedisFailure, RedisNoReplyError
 from tests.integration.instances_on_servers import lease_client, servers
 from tests.integration.tls_servers import tls_server
 from tests.support.agents import short_directory
@@ -40,12 +40,12 @@ async def can_vote(url: str, credentials: RedisCredentials) -> bool:
         return (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def connection_problem(url: str, credentials: RedisCredentials) -> RedisProblem:
-    """Send a request that must fail, and return the problem."""
+async def connection_failure(url: str, credentials: RedisCredentials) -> RedisFailure:
+    """Send a request that must fail, and return the failure."""
     async with lease_client(url, credentials=credentials) as client:
         with pytest.raises(RedisNoReplyError) as unanswered:
             await client.send()
-        return unanswered.value.problem
+        return unanswered.value.failure
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
@@ -78,39 +78,39 @@ async def test_renewed_certificates_are_used_without_restart(authority: Authorit
 async def test_server_signed_by_unknown_ca_is_rejected(authority: Authority) -> None:
     """The message names the `ca_file` setting."""
     with tls_server_signed_by(authority) as port:
-        problem = await connection_problem(f"rediss://localhost:{port}", RedisCredentials())
-        assert problem.kind is RedisProblemKind.CERTIFICATE
-        assert "ca_file" in problem.message
+        failure = await connection_failure(f"rediss://localhost:{port}", RedisCredentials())
+        assert failure.kind is RedisFailureKind.CERTIFICATE
+        assert "ca_file" in failure.message
 
 
 async def test_certificate_for_another_host_name_is_rejected(authority: Authority) -> None:
     """The host name is verified although the connection uses the resolved address."""
     with tls_server_signed_by(authority, names="DNS:elsewhere.example") as port:
-        problem = await connection_problem(
+        failure = await connection_failure(
             f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file)
         )
-        assert problem.kind is RedisProblemKind.CERTIFICATE
-        assert "localhost" in problem.message
+        assert failure.kind is RedisFailureKind.CERTIFICATE
+        assert "localhost" in failure.message
 
 
 async def test_certificate_with_wrong_key_usage_is_rejected(authority: Authority) -> None:
     """The message mentions the extensions that a server certificate needs."""
     with tls_server_signed_by(authority, names=f"{VALID_NAMES}\nextendedKeyUsage=clientAuth") as port:
-        problem = await connection_problem(
+        failure = await connection_failure(
             f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file)
         )
-        assert problem.kind is RedisProblemKind.CERTIFICATE
-        assert "with the required extensions" in problem.message
+        assert failure.kind is RedisFailureKind.CERTIFICATE
+        assert "with the required extensions" in failure.message
 
 
 async def test_expired_server_certificate_is_rejected(authority: Authority) -> None:
     """The message says where to renew it."""
     with tls_server_signed_by(authority, days=-1) as port:
-        problem = await connection_problem(
+        failure = await connection_failure(
             f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file)
         )
-        assert problem.kind is RedisProblemKind.CERTIFICATE
-        assert "has expired; renew it there" in problem.message
+        assert failure.kind is RedisFailureKind.CERTIFICATE
+        assert "has expired; renew it there" in failure.message
 
 
 async def test_ca_file_replaces_the_system_trust_store(
@@ -121,10 +121,10 @@ async def test_ca_file_replaces_the_system_trust_store(
     other = Authority(authority.directory, "other")
     with tls_server_signed_by(authority) as port:
         assert await can_vote(f"rediss://localhost:{port}", RedisCredentials())
-        problem = await connection_problem(
+        failure = await connection_failure(
             f"rediss://localhost:{port}", RedisCredentials(ca_file=other.ca_file)
         )
-        assert "from an authority that this node does not trust" in problem.message
+        assert "from an authority that this node does not trust" in failure.message
 
 
 @pytest.mark.parametrize("days", [2, -1])
@@ -136,9 +136,9 @@ async def test_pinned_certificate_is_trusted_regardless_of_name_and_expiry(tmp_p
     )
     with tls_server((pinned, pinned), pinned) as port:
         assert await can_vote(f"rediss://localhost:{port}", RedisCredentials(pinned_file=pinned))
-        problem = await connection_problem(f"rediss://localhost:{port}", RedisCredentials(pinned_file=other))
-        assert problem.kind is RedisProblemKind.CERTIFICATE
-        assert "or pinned_file to the server's own" in problem.message
+        failure = await connection_failure(f"rediss://localhost:{port}", RedisCredentials(pinned_file=other))
+        assert failure.kind is RedisFailureKind.CERTIFICATE
+        assert "or pinned_file to the server's own" in failure.message
 
 
 async def test_rejected_client_certificate_is_reported(authority: Authority) -> None:
@@ -147,9 +147,9 @@ async def test_rejected_client_certificate_is_reported(authority: Authority) -> 
     with tls_server_signed_by(authority, clients="yes") as port:
         for cert, key in (other.issue("stranger"), authority.issue("late", days=-1)):
             credentials = RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=key)
-            problem = await connection_problem(f"rediss://localhost:{port}", credentials)
-            assert problem.kind in {RedisProblemKind.CERTIFICATE, RedisProblemKind.CONNECTION_LOST}
-            assert "set cert_file and key_file under [quorum] tls to one that" in problem.message
+            failure = await connection_failure(f"rediss://localhost:{port}", credentials)
+            assert failure.kind in {RedisFailureKind.CERTIFICATE, RedisFailureKind.CONNECTION_LOST}
+            assert "set cert_file and key_file under [quorum] tls to one that" in failure.message
 
 
 async def test_encrypted_key_is_reported_without_a_passphrase_prompt(authority: Authority) -> None:
@@ -157,9 +157,9 @@ async def test_encrypted_key_is_reported_without_a_passphrase_prompt(authority: 
     cert, key = authority.issue("client")
     credentials = RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=encrypted(key))
     with tls_server_signed_by(authority) as port:
-        problem = await connection_problem(f"rediss://localhost:{port}", credentials)
-        assert problem.kind is RedisProblemKind.UNUSABLE_FILE
-        assert "has a passphrase, which an agent cannot enter" in problem.message
+        failure = await connection_failure(f"rediss://localhost:{port}", credentials)
+        assert failure.kind is RedisFailureKind.UNUSABLE_FILE
+        assert "has a passphrase, which an agent cannot enter" in failure.message
 
 
 async def test_required_client_certificate_is_reported_until_configured(authority: Authority) -> None:
@@ -167,12 +167,12 @@ async def test_required_client_certificate_is_reported_until_configured(authorit
     cert, key = authority.issue("client")
     with tls_server_signed_by(authority, clients="yes") as port:
         url = f"rediss://localhost:{port}"
-        problem = await connection_problem(url, RedisCredentials(ca_file=authority.ca_file))
-        assert problem.kind in {
-            RedisProblemKind.CERTIFICATE,
-            RedisProblemKind.CONNECTION_LOST,
+        failure = await connection_failure(url, RedisCredentials(ca_file=authority.ca_file))
+        assert failure.kind in {
+            RedisFailureKind.CERTIFICATE,
+            RedisFailureKind.CONNECTION_LOST,
         }  # a reset may overtake the reason
-        assert "cert_file" in problem.message
+        assert "cert_file" in failure.message
         assert await can_vote(url, RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=key))
 
 
@@ -180,23 +180,23 @@ async def test_tls_connection_to_plaintext_port_is_reported(authority: Authority
     """The message suggests the correct URL scheme."""
     with servers("redis", transport="tcp") as quorum:
         url = quorum.urls[0].replace("redis://", "rediss://")
-        problem = await connection_problem(url, RedisCredentials(ca_file=authority.ca_file))
-        assert problem.kind is RedisProblemKind.PLAIN_PORT  # it waits for the end of a line, and says nothing
-        assert "redis:// instead of rediss://" in problem.message
+        failure = await connection_failure(url, RedisCredentials(ca_file=authority.ca_file))
+        assert failure.kind is RedisFailureKind.PLAIN_PORT  # it waits for the end of a line, and says nothing
+        assert "redis:// instead of rediss://" in failure.message
 
 
 async def test_plaintext_connection_to_tls_port_is_reported(authority: Authority) -> None:
     """The server disconnects or sends a TLS alert. Both messages suggest the cause."""
     with tls_server_signed_by(authority) as port:
-        problem = await connection_problem(f"redis://localhost:{port}", RedisCredentials())
-        assert problem.kind in {RedisProblemKind.PROTOCOL, RedisProblemKind.CONNECTION_LOST}
-        assert "if that is a TLS port" in problem.message
+        failure = await connection_failure(f"redis://localhost:{port}", RedisCredentials())
+        assert failure.kind in {RedisFailureKind.PROTOCOL, RedisFailureKind.CONNECTION_LOST}
+        assert "if that is a TLS port" in failure.message
 
 
 async def test_missing_ca_file_is_reported_at_the_first_call(tmp_path: Path) -> None:
     """The file may be fixed or rotated while the agent runs."""
     with servers("redis", transport="tcp") as quorum:
         url = quorum.urls[0].replace("redis://", "rediss://")
-        problem = await connection_problem(url, RedisCredentials(ca_file=tmp_path / "missing.pem"))
-        assert problem.kind is RedisProblemKind.UNUSABLE_FILE
-        assert "missing.pem" in problem.message
+        failure = await connection_failure(url, RedisCredentials(ca_file=tmp_path / "missing.pem"))
+        assert failure.kind is RedisFailureKind.UNUSABLE_FILE
+        assert "missing.pem" in failure.message

@@ -17,7 +17,7 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     LeaseTestClient,

@@ -22,7 +22,7 @@ import redis
 from leader.agent.subscription import subscribe_to_cluster
 from leader.cli.main import main
 from leader.redis_client.endpoint import RedisCredentials
-from leader.redis_client.problems import RedisRefusalError
+from leader.redis_client.failures import RedisRefusalError
 from tests.integration.api_responses import ROUTES, body
 from tests.integration.instances_on_servers import lease_client
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory

@@ -18,7 +18,7 @@ from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_status import MissedRunStatus
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import JobKey
-from leader.redis_client.problems import RedisNoReplyError
+from leader.redis_client.failures import RedisNoReplyError
 from tests.simulation.event_loop import Replacement
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import NoHistory

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from leader.cli.crontab_files import read_file
 from leader.doctor import DoctorFinding
-from leader.doctor.crontab import check_crontab
+from leader.doctor.cron.lint import check_crontab
 from leader.jobs.crontab.parser import CronHostEnvironment
 
 

@@ -22,8 +22,8 @@ from leader.membership.entry import NodeRegistryEntry
 from leader.membership.registry import NodeRegistry
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
+from leader.redis_client.failures import RedisFailure
 from leader.redis_client.fanout import request_all
-from leader.redis_client.problems import RedisProblem
 
 STILL_RUNNING_LEASES = 3
 """A node that was seen within this many leases may still be running, or restarting."""
@@ -35,7 +35,7 @@ class NodeAndRedisSnapshot:
 
     config: Config
     registry: NodeRegistry
-    outcomes: Mapping[str, HeartbeatReply | RedisProblem]
+    outcomes: Mapping[str, HeartbeatReply | RedisFailure]
     requested_at_ns: int
 
     @property

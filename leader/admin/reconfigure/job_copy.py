@@ -16,8 +16,8 @@ from leader.jobs.claims.run_cache import RunCache
 from leader.jobs.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
+from leader.redis_client.failures import RedisFailure
 from leader.redis_client.fanout import request_all
-from leader.redis_client.problems import RedisProblem
 
 
 def copy_jobs(old: Config, new: Config) -> None:
@@ -51,7 +51,7 @@ def copy_jobs(old: Config, new: Config) -> None:
     _require_majority(new, asyncio.run(request_all(new, write)))
 
 
-def _require_majority(config: Config, outcomes: Mapping[str, RedisProblem | None]) -> None:
-    problems = [problem for problem in outcomes.values() if problem]
-    if len(outcomes) - len(problems) < config.quorum.majority:
-        raise Refused(f"the job runs could not be copied, so run this command again: {problems[0]}")
+def _require_majority(config: Config, outcomes: Mapping[str, RedisFailure | None]) -> None:
+    failures = [failure for failure in outcomes.values() if failure]
+    if len(outcomes) - len(failures) < config.quorum.majority:
+        raise Refused(f"the job runs could not be copied, so run this command again: {failures[0]}")

@@ -37,7 +37,7 @@ from leader.election.configuration import compatibility_key
 from leader.errors import Refused
 from leader.node.reload_check import check_reload
 from leader.problems.configured_safeguards import check_alert_programs
-from leader.redis_client.problems import RedisProblem
+from leader.redis_client.failures import RedisFailure
 
 
 class MachinePreflightReport(TypedDict):
@@ -200,7 +200,7 @@ def _report(config: Config) -> MachinePreflightReport:
         node=config.node.name,
         configuration=asdict(running.configuration) if running else None,
         server=_managed_server(config),
-        problems={name: str(reply) for name, reply in replies.items() if isinstance(reply, RedisProblem)},
+        problems={name: str(reply) for name, reply in replies.items() if isinstance(reply, RedisFailure)},
         warnings=[delivery.describe_with_remedy()] if delivery.reasons else [],
     )
 

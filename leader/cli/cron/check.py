@@ -9,7 +9,7 @@ from leader.cli.cron.warning_rules import scheduler_warnings
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
 from leader.config.load import DEFAULT_PATH, load
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.doctor.cron_chain_rules import check_job_controls, job_definitions
+from leader.doctor.cron.chain_rules import check_job_controls, job_definitions
 from leader.errors import ConfigurationError
 from leader.jobs.crontab.container.scheduler_file import SchedulerCrontab
 from leader.jobs.crontab.crontab_file import load_crontab

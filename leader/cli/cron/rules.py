@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from leader.base.capacity import MAX_LINES
 from leader.base.shell_parser import TextEdit
 from leader.doctor import DoctorFinding
-from leader.doctor.cron_file_rules import possible_user
-from leader.doctor.cron_guard_rules import check_inverted_guard
-from leader.doctor.cron_problem import CRITICAL, CrontabProblem
-from leader.doctor.cron_redirect_rules import check_truncated_files
-from leader.doctor.crontab import ADVISORY_RULES, find_problems, to_findings
+from leader.doctor.cron.file_rules import possible_user
+from leader.doctor.cron.finding import CRITICAL, CrontabFinding
+from leader.doctor.cron.guard_rules import check_inverted_guard
+from leader.doctor.cron.lint import ADVISORY_RULES, lint_crontab, to_doctor_findings
+from leader.doctor.cron.redirect_rules import check_truncated_files
 from leader.guards.crontab_shell import FROM_CRONTAB
 from leader.jobs.crontab.dialects import DAYS
 from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines
@@ -30,20 +30,20 @@ LITERAL_PERCENT = re.compile(r"[^%#]*(?:\d%\s|[/=]%|\bprintf\s+%)")
 
 def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
     """Return the findings that keep `leader cron` from starting, at most one for each line."""
-    # A problem of the file or of a variable would be reported again for each line that it affects.
-    problems = list(check_content(crontab)) or list(check_settings(crontab))
-    if not problems:
-        problems += check_entries(crontab)
-        problems += (
-            problem
-            for problem in find_problems(crontab, skipped=NON_BLOCKING_RULES)
-            if (problem.severity is CRITICAL and problem.blocks_start)
-            or problem.code == "crontab-setting-unknown"
+    # A finding of the file or of a variable would be reported again for each line that it affects.
+    findings = list(check_content(crontab)) or list(check_settings(crontab))
+    if not findings:
+        findings += check_entries(crontab)
+        findings += (
+            finding
+            for finding in lint_crontab(crontab, skipped=NON_BLOCKING_RULES)
+            if (finding.severity is CRITICAL and finding.blocks_start)
+            or finding.code == "crontab-setting-unknown"
         )
-        problems += check_other_dialects(crontab)
-        problems += check_monitoring(crontab)
-    first_by_line = {problem.number: problem for problem in reversed(problems)}
-    return to_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
+        findings += check_other_dialects(crontab)
+        findings += check_monitoring(crontab)
+    first_by_line = {finding.number: finding for finding in reversed(findings)}
+    return to_doctor_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
 
 
 def setting_error(name: str, value: str, host: CronHostEnvironment) -> str:
@@ -56,53 +56,53 @@ def setting_error(name: str, value: str, host: CronHostEnvironment) -> str:
     return job.error if job else ""
 
 
-def check_content(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_content(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a file that is no text, or has more jobs than the agent can monitor."""
     before, nul, _ = crontab.text.partition("\0")
     if nul:
         summary, remedy = "the line has a NUL byte", "save the file as text in UTF-8"
-        yield CrontabProblem(CRITICAL, "crontab-encoding", before.count("\n") + 1, summary, IMPACT, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-encoding", before.count("\n") + 1, summary, IMPACT, remedy)
     for entry in crontab.crontab.entries[MAX_LINES : MAX_LINES + 1]:
         summary, remedy = f"the file has more than {MAX_LINES} jobs", "move the rest to another cluster"
-        yield CrontabProblem(CRITICAL, "crontab-too-long", entry.number, summary, IMPACT, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-too-long", entry.number, summary, IMPACT, remedy)
 
 
-def check_settings(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_settings(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report an invalid variable at its own line, rather than at each job below it."""
     for setting in crontab.crontab.settings:
         if error := setting_error(setting.name, setting.value, crontab.host):
             if setting.name not in setting.line:  # it was written as SHELL
                 error = error.replace(setting.name, "SHELL")
-            yield CrontabProblem(CRITICAL, "crontab-refused", setting.number, error, IMPACT)
+            yield CrontabFinding(CRITICAL, "crontab-refused", setting.number, error, IMPACT)
 
 
-def check_entries(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_entries(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `@reboot`, and the user column of a file that was written for /etc/cron.d."""
     host = crontab.host
     for line in crontab.lines:
         entry, word = line.entry, possible_user(line)
         if entry.schedule is None:
             summary, remedy = "@reboot has no scheduled time", "run that command in the image's entrypoint"
-            yield CrontabProblem(CRITICAL, "crontab-reboot", entry.number, summary, IMPACT, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-reboot", entry.number, summary, IMPACT, remedy)
         elif word and host.is_user(word) and not host.has_program(word, crontab.path(entry)):
             summary = f"{word} is a user and no program here, but this crontab has no user column"
             command = entry.line[entry.start + len(word) :].lstrip()
             edit = TextEdit(entry.start, len(entry.line) - len(command), "")
-            yield CrontabProblem(CRITICAL, "crontab-user-extra", entry.number, summary, IMPACT, edits=(edit,))
+            yield CrontabFinding(CRITICAL, "crontab-user-extra", entry.number, summary, IMPACT, edits=(edit,))
 
 
-def check_other_dialects(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_other_dialects(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines from a scheduler such as supercronic, which are valid here but mean something else."""
     for entry in crontab.crontab.entries:
         if WEEKDAY_FIELD.match(entry.line, entry.start):
             summary, remedy = "the schedule has six fields", "leave out the seconds"
-            yield CrontabProblem(CRITICAL, "crontab-schedule", entry.number, summary, IMPACT, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-schedule", entry.number, summary, IMPACT, remedy)
         if LITERAL_PERCENT.match(entry.line[entry.start :].replace(r"\%", "")):
             summary, remedy = "a % ends the command here", r"write it as \%"
-            yield CrontabProblem(CRITICAL, "crontab-percent", entry.number, summary, IMPACT, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-percent", entry.number, summary, IMPACT, remedy)
 
 
-def check_monitoring(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_monitoring(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines whose missed runs this replica's agent could not notice."""
     assert crontab.host.scheduler is not None
     own_socket = os.path.realpath(crontab.host.scheduler.socket)
@@ -114,7 +114,7 @@ def check_monitoring(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if not sockets:
             summary = "the job's name, election or socket is known only when the line runs"
             remedy = "write it without variables, and move complex commands into a script"
-            yield CrontabProblem(CRITICAL, "crontab-refused", line.entry.number, summary, IMPACT, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-refused", line.entry.number, summary, IMPACT, remedy)
         elif sockets != {own_socket}:
             summary, remedy = "the line uses another agent", "remove LEADER_SOCKET or --socket"
-            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, IMPACT, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-socket", line.entry.number, summary, IMPACT, remedy)

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator
 
 from leader.doctor import DoctorFinding
-from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
-from leader.doctor.crontab import find_problems, to_findings
+from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
+from leader.doctor.cron.lint import lint_crontab, to_doctor_findings
 from leader.jobs.crontab.dialects import FIELDS
 from leader.jobs.crontab.parser import ParsedCrontab
 from leader.jobs.crontab.syntax import CronEntry
@@ -20,25 +20,25 @@ URL_ESCAPE = re.compile(r"(?:(?!\s#)[^%])*[^%\s](%(?:\d[\dA-Fa-f]|[A-F]{2}|[A-Fa
 def scheduler_warnings(crontab: ParsedCrontab) -> list[DoctorFinding]:
     """Return the doctor's findings except notes, and this module's warnings, in the order of the lines."""
     # A missing program is a warning of `doctor --offline`. Otherwise it is a note, to keep the exit code.
-    problems = [
-        problem
-        for problem in find_problems(crontab)
-        if problem.severity is not INFO or problem.code == "crontab-program-missing"
+    findings = [
+        finding
+        for finding in lint_crontab(crontab)
+        if finding.severity is not INFO or finding.code == "crontab-program-missing"
     ]
     for entry in crontab.crontab.entries:
-        problems += (*check_url_escape(entry), *check_steps(entry), *check_day_fields(entry))
-    problems += check_trailing_zone(crontab)
-    return to_findings(crontab, sorted(problems, key=lambda problem: problem.number))
+        findings += (*check_url_escape(entry), *check_steps(entry), *check_day_fields(entry))
+    findings += check_trailing_zone(crontab)
+    return to_doctor_findings(crontab, sorted(findings, key=lambda finding: finding.number))
 
 
-def check_url_escape(entry: CronEntry) -> Iterator[CrontabProblem]:
+def check_url_escape(entry: CronEntry) -> Iterator[CrontabFinding]:
     """Report a % that looks like part of a URL."""
     if match := URL_ESCAPE.match(entry.line[entry.start :].replace(r"\%", "_")):
         summary, impact = f"the command ends at {match[1]}", "the rest becomes its input"
-        yield CrontabProblem(WARNING, "crontab-percent", entry.number, summary, impact, r"write each % as \%")
+        yield CrontabFinding(WARNING, "crontab-percent", entry.number, summary, impact, r"write each % as \%")
 
 
-def check_steps(entry: CronEntry) -> Iterator[CrontabProblem]:
+def check_steps(entry: CronEntry) -> Iterator[CrontabFinding]:
     """Report a step that exceeds its field, such as `*/90` for the minute."""
     for word, field in zip(_schedule_words(entry), FIELDS, strict=False):
         size = len(field.names) or field.high - field.low + 1
@@ -46,27 +46,27 @@ def check_steps(entry: CronEntry) -> Iterator[CrontabProblem]:
             summary = f"the step of {word} exceeds the {size} values of the {field.name}"
             impact = "only the first value matches, so the job runs more often than the step says"
             remedy = "list the times instead, on several lines if needed"
-            yield CrontabProblem(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
 
 
-def check_day_fields(entry: CronEntry) -> Iterator[CrontabProblem]:
+def check_day_fields(entry: CronEntry) -> Iterator[CrontabFinding]:
     """Report two restricted day fields that must both match, because one of them begins with `*`."""
     days = _schedule_words(entry)[2::2]
     if any(word.startswith("*") for word in days) and {"*", "*/1"}.isdisjoint(days):
         summary = f"the job runs only on days that match both {' and '.join(days)}"
         impact = "supercronic runs it if either matches"
         remedy = "for that, write a range such as 1-31 in place of the *"
-        yield CrontabProblem(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
+        yield CrontabFinding(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
 
 
-def check_trailing_zone(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_trailing_zone(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a `CRON_TZ` below the last job. supercronic would apply it to the whole file."""
     entries = crontab.crontab.entries
     for setting in crontab.crontab.settings:
         if setting.name == "CRON_TZ" and entries and setting.number > entries[-1].number:
             summary, impact = "no job follows this CRON_TZ", "it applies only to the lines below it"
             remedy = "move it above its jobs"
-            yield CrontabProblem(WARNING, "crontab-zone-ignored", setting.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-zone-ignored", setting.number, summary, impact, remedy)
 
 
 def _schedule_words(entry: CronEntry) -> list[str]:

@@ -13,7 +13,7 @@ from leader.errors import RedisServerUnusableError, Refused
 from leader.jobs.crontab.daemon import CronDaemonMonitor, has_unknown_scheduler
 from leader.jobs.crontab.host import local_host
 from leader.problems.configured_safeguards import check_configured_safeguards
-from leader.redis_client.problems import RedisProblem
+from leader.redis_client.failures import RedisFailure
 
 
 def print_supervisor_steps(config: Config, *, is_member: bool, has_new_secrets: bool) -> None:
@@ -39,16 +39,16 @@ def report_servers(config: Config, *, has_new_secrets: bool) -> None:
         Refused: every reachable server rejects this node, although the secrets have not changed.
     """
     found = query_servers(config)
-    problems = {name: result for name, result in found.items() if isinstance(result, RedisProblem)}
+    failures = {name: result for name, result in found.items() if isinstance(result, RedisFailure)}
     pending = [
-        name for name, problem in problems.items() if has_new_secrets or problem.kind in UNREACHABLE_ERRORS
+        name for name, failure in failures.items() if has_new_secrets or failure.kind in UNREACHABLE_ERRORS
     ]
-    rejections = [problem for name, problem in problems.items() if name not in pending]
-    if rejections and len(problems) == len(found):
+    rejections = [failure for name, failure in failures.items() if name not in pending]
+    if rejections and len(failures) == len(found):
         raise Refused(f"no Redis server accepts this node: {rejections[0]}")
-    print(f"{format_server_share(len(found) - len(problems), len(found), 'answer')}.")
-    for problem in rejections:
-        print(f"One does not vote: {problem}")
+    print(f"{format_server_share(len(found) - len(failures), len(found), 'answer')}.")
+    for failure in rejections:
+        print(f"One does not vote: {failure}")
     if pending:
         print(f"Not yet: {', '.join(name.removesuffix('/0') for name in pending)}.")
 

@@ -9,7 +9,7 @@ from leader.base import clock
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.jobs.cron_failover.waiting_calls import CallAnnouncement
 from leader.jobs.cron_failover.wire import encode_calls
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 
 BATCH_INTERVAL_S = 1.0
 

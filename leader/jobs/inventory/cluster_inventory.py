@@ -21,7 +21,7 @@ from leader.jobs.inventory.wire import decode_inventory
 from leader.membership.registry import NodeRegistry
 from leader.model.inventory import CrontabInventory
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 
 SYNC_INTERVAL_LEASES = 6
 """How often to restore a lost inventory and to delete unused ones."""

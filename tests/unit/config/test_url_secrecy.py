@@ -22,7 +22,7 @@ from leader.errors import LeaderError
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.programs import missing_program_error
 from leader.redis_client.factory import make_instances
-from leader.redis_client.problems import explain_error_reply, explain_failure, explain_timeout
+from leader.redis_client.failures import explain_error_reply, explain_failure, explain_timeout
 
 SEED, URL_COUNT = 1, 200
 WORD, NUMBER = "zqxj", "48151"

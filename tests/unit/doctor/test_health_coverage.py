@@ -9,12 +9,12 @@ from dataclasses import replace
 
 import pytest
 
-from leader.doctor.crontab import ADVISORY_RULES, critical_problems
+from leader.doctor.cron.lint import ADVISORY_RULES, critical_findings
 from leader.jobs.crontab.crontab_file import load_crontab
 from leader.jobs.crontab.draft import load_draft
 from leader.manual.findings import finding_codes
 from leader.problems.crontab_problems import DESCRIPTIONS
-from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.error_replies import RedisFailureKind
 from tests.support.doctor import check_text
 from tests.support.node import PROJECT
 from tests.support.pages import blocks
@@ -44,7 +44,7 @@ OBSERVED = {
     # The agent compares the nodes, or watches its own state and its servers.
     *codes("crontab", "inventory-incomplete program-missing"),
     *codes("agent", "absent clock-jumped frozen jobs leaderless paused suspended unfit"),
-    *codes("instance", " ".join(RedisProblemKind)),
+    *codes("instance", " ".join(RedisFailureKind)),
     *codes("instance", "other-configuration rights"),
     *codes("node", "aside cron-not-ready gone minority step time-zones twin"),
     *codes("node", "other-cluster other-generation other-list other-server"),
@@ -115,7 +115,7 @@ def test_agent_publishes_each_critical_finding_of_the_example_faults() -> None:
         critical = {finding.code for finding in findings if finding.severity == "critical"}
         load = load_crontab if case.host.owner_of(case.name) else load_draft
         crontab = load(case.name, case.broken, case.host, case.elections, None)
-        assert critical == {code for _, code in critical_problems(crontab)} <= PUBLISHED, case.broken
+        assert critical == {code for _, code in critical_findings(crontab)} <= PUBLISHED, case.broken
 
 
 @pytest.mark.parametrize("name", DOCUMENTED)
@@ -123,4 +123,4 @@ def test_documented_crontab_raises_no_problem(name: str) -> None:
     """That holds for the manual and the examples, on a machine with their users and programs."""
     users = {"root", "www-data", "app", "postgres", "deploy"}
     host = replace(HOST, has_program=lambda program, _: program not in users, is_user=users.__contains__)
-    assert critical_problems(load_draft("jobs", DOCUMENTED[name], host, (), None)) == []
+    assert critical_findings(load_draft("jobs", DOCUMENTED[name], host, (), None)) == []

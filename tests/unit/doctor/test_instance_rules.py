@@ -13,8 +13,8 @@ from leader.doctor.instances import (
 )
 from leader.doctor.probe import RedisClockOffset, RedisProbeResult
 from leader.model.server_hosts import ServerHosts, ServerLauncher
-from leader.redis_client.error_replies import RedisProblemKind
-from leader.redis_client.problems import RedisProblem
+from leader.redis_client.error_replies import RedisFailureKind
+from leader.redis_client.failures import RedisFailure
 from tests.unit.doctor.probe_examples import NOW_MS, healthy_probe, quorum_of
 
 
@@ -34,8 +34,8 @@ def test_non_voting_instance_finding_states_remaining_fault_tolerance(
     others: int, what_it_means: str
 ) -> None:
     """The description and remedy come from the instance's own error message."""
-    problem = RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer", "see why")
-    silent = RedisProbeResult("r1", "redis://r1:6379/0", "default", problem)
+    failure = RedisFailure(RedisFailureKind.BUSY, "instance r1 does not answer", "see why")
+    silent = RedisProbeResult("r1", "redis://r1:6379/0", "default", failure)
     beside = [healthy_probe(f"r{at}") for at in range(2, 2 + others)]
     (finding,) = check_instances(quorum_of(silent, *beside), NOW_MS)
     assert (finding.why, finding.remedy) == (what_it_means, "see why")
@@ -115,7 +115,7 @@ def test_latency_summary_has_no_figures_without_responses() -> None:
         "r1",
         "redis://r1:6379/0",
         "default",
-        RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer"),
+        RedisFailure(RedisFailureKind.BUSY, "instance r1 does not answer"),
     )
     assert describe_latency(quorum_of(silent)).startswith("no answer")
     assert describe_latency(quorum_of(silent, healthy_probe("r2"))).startswith("slowest answer 1.0 ms, ")
@@ -129,8 +129,8 @@ def test_shortest_safe_lease_is_at_least_configurable_minimum() -> None:
 @pytest.mark.parametrize("launcher", ServerLauncher)
 def test_stopped_server_remedy_names_the_service_if_leader_runs_it(launcher: ServerLauncher) -> None:
     """An external server has another unit, or none."""
-    problem = RedisProblem(RedisProblemKind.REFUSED, "r1 refuses connections", "start its server")
-    quorum = replace(quorum_of(healthy_probe("r1", problem=problem)), hosts=ServerHosts(launcher=launcher))
+    failure = RedisFailure(RedisFailureKind.REFUSED, "r1 refuses connections", "start its server")
+    quorum = replace(quorum_of(healthy_probe("r1", failure=failure)), hosts=ServerHosts(launcher=launcher))
     (finding,) = check_instances(quorum, NOW_MS)
     assert ("systemctl start leader-redis" in finding.remedy) == (launcher is ServerLauncher.SYSTEMD)
 

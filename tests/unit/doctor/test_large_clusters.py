@@ -9,7 +9,7 @@ from leader.cli import doctor
 from leader.config.load import from_document
 from leader.display.table import format_plain
 from leader.doctor import DoctorFinding, FindingLine, FindingSeverity
-from leader.doctor.cron_problem import format_line_numbers
+from leader.doctor.cron.finding import format_line_numbers
 from leader.doctor.probe import RedisProbeResult
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import NodeRegistryEntry, encode

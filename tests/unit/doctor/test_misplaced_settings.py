@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab.crontab_file import load_crontab
 from leader.model.inventory import SETTING_IGNORED
 from tests.support.doctor import check_text
@@ -122,7 +122,7 @@ def test_invalid_threshold_of_a_plain_line_is_reported_and_hides_no_failure(valu
 def test_setting_that_a_plain_guard_ignores_is_critical(command: str, *, is_critical: bool) -> None:
     """Health then warns. A setting after the guard may be meant for a script."""
     crontab = load_crontab("/etc/cron.d/app", f"{EVERY}{command}\n", HOST, ("default", "reports"))
-    assert ((1, SETTING_IGNORED) in critical_problems(crontab)) == is_critical
+    assert ((1, SETTING_IGNORED) in critical_findings(crontab)) == is_critical
 
 
 def test_overlap_setting_above_a_plain_line_has_an_effect() -> None:

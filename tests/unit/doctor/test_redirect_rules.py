@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from leader.doctor import FindingSeverity
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab.crontab_file import load_crontab
 from leader.jobs.crontab.dialects import DEBIAN
 from leader.jobs.crontab.parser import split_input
@@ -178,7 +178,7 @@ def test_truncated_file_is_critical_and_published_unless_it_is_a_log(redirects, 
     (finding,) = findings_of(line)
     assert finding.severity is severity
     assert corrected(finding) == f"leader once dump -c 'job {redirects}'"
-    published = critical_problems(load_crontab("/etc/cron.d/jobs", f"{EVERY}root {line}\n", HOST, ()))
+    published = critical_findings(load_crontab("/etc/cron.d/jobs", f"{EVERY}root {line}\n", HOST, ()))
     assert published == ([(1, "crontab-truncates")] if severity is FindingSeverity.CRITICAL else [])
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from leader.election.heartbeat import HeartbeatSender
+from leader.redis_client.failures import RedisErrorContext, RedisNoReplyError, RedisRefusalError
 from leader.redis_client.keyspace import ClusterRedisKeyspace
-from leader.redis_client.problems import RedisErrorContext, RedisNoReplyError, RedisRefusalError
 from tests.rules.driver import CONFIGURATION, WALL_MS
 from tests.unit.election.workers import TIMEOUT
 
@@ -25,7 +25,7 @@ class ScriptedClient:
     async def call_script(self, _script, _keys, _arguments, decode, **_options):
         self.steps.append("script")
         if self._eligibility is None:
-            raise RedisNoReplyError(TIMEOUT.problem)
+            raise RedisNoReplyError(TIMEOUT.failure)
         return decode(["1", self._eligibility, "run:replication", str(WALL_MS), [], []])
 
     def record_wall_clock(self, wall_ms: int, **_options: int) -> None:

@@ -69,7 +69,7 @@ async def test_handover_is_announced_on_the_first_healthy_nearby_server() -> Non
     harness = AnnouncerHarness()
     for worker in harness.workers.values():
         worker.round_trips.add(MAX_ROUND_TRIP_NS)
-    harness.workers["x"].problem = TIMEOUT.problem
+    harness.workers["x"].failure = TIMEOUT.failure
     harness.clients["y"].is_hung = True
     await harness.announcer.announce(SUCCESSORS)
     assert (harness.announcements(), elapsed_ms()) == ({"y": [HandoverAnnouncement("a", SUCCESSORS)]}, 0)

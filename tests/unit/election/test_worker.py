@@ -220,7 +220,7 @@ async def test_registry_is_read_from_the_next_server_at_once_after_a_failure(fau
         node.servers["x"].error = TIMEOUT
     await node.send(OBSERVE, to="x")
     assert node.registry_sources == ["y"]
-    assert (node.workers["x"].problem is None) == (fault == "read fails")
+    assert (node.workers["x"].failure is None) == (fault == "read fails")
 
 
 @in_virtual_time
@@ -254,7 +254,7 @@ async def test_registry_error_is_logged_once_until_it_changes_or_a_read_succeeds
             await node.send(OBSERVE)
             await sleep_ms(HEARTBEAT_MS)
     assert caplog.messages == [
-        f"the registry cannot be read: {error.problem.message}" for error in (TIMEOUT, REFUSAL, REFUSAL)
+        f"the registry cannot be read: {error.failure.message}" for error in (TIMEOUT, REFUSAL, REFUSAL)
     ]
 
 
@@ -265,4 +265,4 @@ async def test_registry_error_of_an_unreachable_server_is_not_logged(caplog) -> 
     node.servers["x"].error = node.registry.errors["x"] = TIMEOUT
     await node.send(CLAIM, OBSERVE)
     assert node.registry.reads == {"x": 1}
-    assert caplog.messages == [TIMEOUT.problem.message]
+    assert caplog.messages == [TIMEOUT.failure.message]

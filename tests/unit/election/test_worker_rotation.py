@@ -6,7 +6,7 @@ import pytest
 
 from leader.base import clock
 from leader.election.worker import NodeRegistryReadRotation
-from leader.redis_client.problems import RedisErrorContext, RedisProblem, explain_timeout
+from leader.redis_client.failures import RedisErrorContext, RedisFailure, explain_timeout
 
 HEARTBEAT_NS = 1000
 
@@ -15,7 +15,7 @@ HEARTBEAT_NS = 1000
 class FakeWorker:
     """A worker that counts its wake-ups."""
 
-    problem: RedisProblem | None = None
+    failure: RedisFailure | None = None
     woken: int = 0
 
     def wake(self) -> None:
@@ -71,15 +71,15 @@ def test_registry_read_rotation_skips_unresponsive_servers(now: list[int]) -> No
     """A server is skipped until it responds again. If none responds, the rotation includes all of them."""
     workers = {name: FakeWorker() for name in "abc"}
     rotation = NodeRegistryReadRotation(workers, HEARTBEAT_NS)
-    problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
-    workers["b"].problem = problem
+    failure = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
+    workers["b"].failure = failure
     seen = ""
     for _ in range(4):
         seen += ask_with_retry(rotation, "abc")
         now[0] += HEARTBEAT_NS
     assert sorted(seen) == list("aacc")
     for worker in workers.values():
-        worker.problem = problem
+        worker.failure = failure
     seen = ""
     for _ in range(3):
         seen += ask_with_retry(rotation, "abc")
@@ -99,7 +99,7 @@ def test_failed_registry_read_passes_turn_to_next_responsive_server(now: list[in
     rotation.record_failure(first)
     assert ask_once(rotation, "abc") == "", "a failure after the server's turn changes nothing"
     for worker in workers.values():
-        worker.problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
+        worker.failure = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
     rotation.record_failure(second)
     assert ask_once(rotation, "abc") == ""
 
@@ -107,12 +107,12 @@ def test_failed_registry_read_passes_turn_to_next_responsive_server(now: list[in
 @pytest.mark.usefixtures("now")
 def test_first_server_to_recover_from_an_outage_gets_a_turn_at_once() -> None:
     """The failed turn does not delay it. Later recoveries cause no further reads."""
-    problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
-    workers = {name: FakeWorker(problem) for name in "abc"}
+    failure = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
+    workers = {name: FakeWorker(failure) for name in "abc"}
     rotation = NodeRegistryReadRotation(workers, HEARTBEAT_NS)
     rotation.record_failure(ask_with_retry(rotation, "abc"))
     for name, expected in (("b", "b"), ("c", ""), ("a", "")):
-        workers[name].problem = None
+        workers[name].failure = None
         rotation.record_recovery(name)
         assert ask_once(rotation, "abc") == expected
 

@@ -16,10 +16,10 @@ from leader.election.worker import (
     RedisElectionWorker,
     RedisElectionWorkerContext,
 )
-from leader.redis_client.problems import (
+from leader.redis_client.failures import (
+    RedisFailure,
+    RedisFailureKind,
     RedisNoReplyError,
-    RedisProblem,
-    RedisProblemKind,
     RedisRefusalError,
     RedisRequestError,
 )
@@ -29,8 +29,8 @@ from tests.unit.election.virtual_time import settle, sleep_ms
 
 REGISTRATION = "here I am"
 PREFETCH = (("HGETALL", "nodes"),)
-TIMEOUT = RedisNoReplyError(RedisProblem(RedisProblemKind.TIMEOUT, "no reply"))
-REFUSAL = RedisRefusalError(RedisProblem(RedisProblemKind.REPLICA, "a replica"))
+TIMEOUT = RedisNoReplyError(RedisFailure(RedisFailureKind.TIMEOUT, "no reply"))
+REFUSAL = RedisRefusalError(RedisFailure(RedisFailureKind.REPLICA, "a replica"))
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class FakeServer:
         self.heartbeats.append(SentHeartbeat(calls, registration, prefetch))
         await sleep_ms(self.delay_ms)
         if self.error:
-            raise type(self.error)(self.error.problem)
+            raise type(self.error)(self.error.failure)
         self.round_trip_ns = self.delay_ms * MILLISECOND_NS
         request = Request(CONFIGURATION, "a", tuple(calls), registration)
         return self.model.execute(request, clock.wall_ms()).reply
@@ -88,7 +88,7 @@ class FakeRegistrySource:
         self.reads[instance.name] += 1
         await sleep_ms(self.delay_ms)
         if error := self.errors.get(instance.name):
-            raise type(error)(error.problem)
+            raise type(error)(error.failure)
         return ()
 
 

@@ -73,13 +73,13 @@ async def test_announcement_skips_a_server_that_is_down():
     """Waiting for its timeout would delay the next announcement to the working servers."""
     asked = asyncio.Queue()
 
-    def worker(name: str, problem: str | None) -> SimpleNamespace:
+    def worker(name: str, failure: str | None) -> SimpleNamespace:
         async def exchange(_command, _timeout_ns) -> None:
             asked.put_nowait(name)
 
         keyspace = SimpleNamespace(namesake_channel="namesakes")
         return SimpleNamespace(
-            problem=problem, instance=SimpleNamespace(keyspace=keyspace, exchange=exchange, timeout_ns=1)
+            failure=failure, instance=SimpleNamespace(keyspace=keyspace, exchange=exchange, timeout_ns=1)
         )
 
     tracker = NamesakeTracker("own", {"a": worker("a", "no reply"), "b": worker("b", None)}, SECOND_NS)

@@ -9,7 +9,7 @@ from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadiness, NodeCronReadinessFault
 from leader.model.server_hosts import ServerHosts, ServerLauncher
 from leader.problems.problem_rules import find_problems
-from leader.redis_client.problems import (
+from leader.redis_client.failures import (
     RedisErrorContext,
     explain_error_reply,
     explain_failure,

@@ -19,7 +19,7 @@ from leader.base.durations import SECOND_NS
 from leader.redis_client.connection import MAX_REPLY_BYTES, RedisConnection, execute_blocking
 from leader.redis_client.connector import RedisConnector
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
-from leader.redis_client.problems import RedisErrorContext, explain_failure
+from leader.redis_client.failures import RedisErrorContext, explain_failure
 from leader.redis_client.resolver import CachingDnsResolver
 from tests.support.agents import short_directory
 from tests.support.certificates import self_signed_certificate

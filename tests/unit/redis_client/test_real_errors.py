@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES
-from leader.redis_client.problems import RedisErrorContext, explain_failure
+from leader.redis_client.failures import RedisErrorContext, explain_failure
 from tests.unit.python_errors import PYTHON_TEXT
 
 CONTEXT = RedisErrorContext("10.0.0.11:7380/0", "10.0.0.11:7380", "prod", tls=True)

@@ -8,7 +8,7 @@ import pytest
 
 from leader.redis_client import tls_contexts
 from leader.redis_client.endpoint import RedisCredentials
-from leader.redis_client.problems import RedisTlsFileError
+from leader.redis_client.failures import RedisTlsFileError
 from leader.redis_client.tls_contexts import get_tls_context
 from tests.support.certificates import self_signed_certificate
 

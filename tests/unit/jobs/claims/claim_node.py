@@ -26,7 +26,7 @@ from leader.jobs.history.store import JobHistoryStore
 from leader.model.former_runs import FormerRuns
 from leader.model.job_status import JobDisableRecord
 from leader.model.runs import RunRecord, RunState
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.failures import RedisNoReplyError, RedisRefusalError
 from tests.simulation.jobs_instance import ModelRunStore
 from tests.support.fake_job_history import InMemoryRecords, no_crontabs
 from tests.unit.jobs.claims.claim_driver import HOLDER, NAMES

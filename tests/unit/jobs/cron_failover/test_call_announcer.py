@@ -9,7 +9,7 @@ from leader.base.durations import SECOND_NS
 from leader.jobs.cron_failover.call_announcer import CallAnnouncer
 from leader.jobs.cron_failover.waiting_calls import CallAnnouncement
 from leader.jobs.cron_failover.wire import encode_calls
-from leader.redis_client.problems import RedisNoReplyError
+from leader.redis_client.failures import RedisNoReplyError
 
 pytestmark = pytest.mark.usefixtures("virtual_clock")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab import scanner
 from leader.jobs.crontab.dialects import DEBIAN, CronDialect
 from leader.jobs.crontab.host import local_host
@@ -35,6 +35,6 @@ def tree(tmp_path: Path) -> Iterator[CrontabTree]:
 def scan(tree: CrontabTree, cron: CronDialect = DEBIAN) -> CrontabInventory:
     """Scan the tree, and check that the result survives encoding."""
     host = replace(HOST, cron=cron)
-    inventory = scanner.CrontabScanner(tree.root, host, ("default", "db"), UTC, critical_problems).scan()
+    inventory = scanner.CrontabScanner(tree.root, host, ("default", "db"), UTC, critical_findings).scan()
     assert decode_inventory(encode_inventory(inventory)) == inventory
     return inventory

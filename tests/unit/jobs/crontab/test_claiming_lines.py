@@ -15,7 +15,7 @@ import pytest
 
 from leader.base.durations import HOUR_MS
 from leader.base.sanitize import looks_generated
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.guards.line_name import job_name_for_line
 from leader.jobs.crontab import command_lookup
 from leader.jobs.crontab.claiming_lines import resolve_claims
@@ -168,7 +168,7 @@ def tree(tmp_path):
 
 def scan(tree, errors=(), **host):
     """Return the lines of the tree, after checking that they survive encoding."""
-    scanner = CrontabScanner(tree.root, replace(HOST, **host), ("default", "db"), UTC, critical_problems)
+    scanner = CrontabScanner(tree.root, replace(HOST, **host), ("default", "db"), UTC, critical_findings)
     scanner.errors += errors
     inventory = scanner.scan()
     assert decode_inventory(encode_inventory(inventory)) == inventory
@@ -540,7 +540,7 @@ def test_hung_search_for_programs_leaves_them_unknown_and_the_lines_listed(tree,
     monkeypatch.setattr("leader.jobs.crontab.scanner.PROGRAMS_TIMEOUT_S", 0.1)
     tree.write(f"{PATH}0 3 * * * root {G} && /mnt/job\n")
     host = replace(HOST, has_program=lambda name, _path: name != "/mnt/job" or signal.pause())
-    inventory = CrontabScanner(tree.root, host, ("default",), UTC, critical_problems).scan()
+    inventory = CrontabScanner(tree.root, host, ("default",), UTC, critical_findings).scan()
     assert (inventory.jobs_without_program, decisions(inventory.lines)) == (None, [CLAIMS])
 
 

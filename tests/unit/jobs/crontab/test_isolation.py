@@ -9,7 +9,7 @@ import pytest
 from leader.cli import crontab_files
 from leader.cli.crontabs import shell_syntax_error
 from leader.cli.scan import size_share
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab import isolation, scanner
 from leader.jobs.crontab.dialects import CRONIE
 from leader.jobs.crontab.isolation import IsolatedFailure, map_isolated
@@ -68,7 +68,7 @@ def host_of(tree):
 
 def scan(tree):
     """Return the inventory as the agent receives it."""
-    found = scanner.CrontabScanner(tree.root, host_of(tree), ("default",), UTC, critical_problems, size_share)
+    found = scanner.CrontabScanner(tree.root, host_of(tree), ("default",), UTC, critical_findings, size_share)
     return decode_inventory(encode_inventory(found.scan()))
 
 

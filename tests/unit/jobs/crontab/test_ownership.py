@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from leader.cli import crontabs
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab import job_lines
 from leader.jobs.crontab.dialects import BUSYBOX, CRONIE
 from leader.jobs.crontab.ownership import CRON_SPOOLS, SYSTEM, CrontabOwner, crontab_owner
@@ -117,7 +117,7 @@ def test_no_shell_gets_the_text_of_a_user_who_may_not_run_jobs(tmp_path, reader)
 
     host = replace(crontabs.doctor_host(), root=tmp_path, check_syntax=record)
     if reader == "scanner":
-        CrontabScanner(tmp_path, host, ("default",), UTC, critical_problems).scan()
+        CrontabScanner(tmp_path, host, ("default",), UTC, critical_findings).scan()
     else:
         for file in files:
             check_file(str(file), (), host)

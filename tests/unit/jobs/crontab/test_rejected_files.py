@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.durations import MILLISECOND_NS
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab.dialects import CRONIE, DEBIAN, CronDialect
 from leader.jobs.crontab.late_users import last_absence_ms, loaded_by_ms
 from leader.jobs.crontab.scanner import CrontabScanner
@@ -73,7 +73,7 @@ def test_late_user_is_reported_with_advice_to_touch_the_file(tmp_path: Path) -> 
 def scan(root: Path, **host_facts: object) -> CrontabInventory:
     """Scan the crontabs below `root` as for Debian's cron."""
     host = replace(HOST, socket="/run/leader/leader.sock", root=root, **host_facts)
-    return CrontabScanner(root, host, ("default",), UTC, critical_problems).scan()
+    return CrontabScanner(root, host, ("default",), UTC, critical_findings).scan()
 
 
 def test_scanner_omits_hard_linked_crontab(tmp_path: Path) -> None:

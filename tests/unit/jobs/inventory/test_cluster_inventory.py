@@ -14,8 +14,8 @@ from leader.jobs.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.jobs.inventory.wire import digest_of, encode_inventory
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
+from leader.redis_client.failures import RedisFailure, RedisFailureKind, RedisNoReplyError
 from leader.redis_client.keyspace import inventory_keys
-from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisProblemKind
 
 LEASE_S = 10
 SYNC_INTERVAL_S = 6 * LEASE_S
@@ -210,7 +210,7 @@ async def test_failed_upload_is_retried_with_backoff(node, server):
 
     async def time_out(*_):
         attempts.append(round(asyncio.get_running_loop().time()))
-        raise RedisNoReplyError(RedisProblem(RedisProblemKind.TIMEOUT, "no reply"))
+        raise RedisNoReplyError(RedisFailure(RedisFailureKind.TIMEOUT, "no reply"))
 
     server.exchange_bulk = time_out
     node.scan("own")

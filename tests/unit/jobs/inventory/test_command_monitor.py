@@ -14,7 +14,7 @@ import pytest
 from leader.base import clock
 from leader.base.command_copy import render_copy
 from leader.base.durations import SECOND_NS
-from leader.doctor.crontab import critical_problems
+from leader.doctor.cron.lint import critical_findings
 from leader.jobs.crontab.file_access import CalledCommand, UserCredentials
 from leader.jobs.crontab.scanner import CrontabScanner
 from leader.jobs.crontab.user_lookup import user_credentials
@@ -216,7 +216,7 @@ def test_denial_agrees_with_the_kernel(home, owner, mode):
 
 def scanner_of(root, socket=HOST.socket):
     """Return a scanner for which `nobody` is not in [jobs] users."""
-    return CrontabScanner(root, replace(HOST, socket=socket), ("default",), UTC, critical_problems)
+    return CrontabScanner(root, replace(HOST, socket=socket), ("default",), UTC, critical_findings)
 
 
 @pytest.mark.parametrize(

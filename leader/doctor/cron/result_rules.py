@@ -14,7 +14,7 @@ from leader.base.shell_parser import (
     SimpleShellCommand,
     TextEdit,
 )
-from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
+from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
 from leader.guards.exit_code_rules import GREPS, TESTS, TEXT_SOURCES
 from leader.guards.pipe_observer import OBSERVED_SHELLS, STOPS_AT_MATCH, observed_stages
 from leader.jobs.crontab.guarded_lines import (
@@ -39,7 +39,7 @@ PRIMARY_TEST = re.compile(
 LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 
 
-def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report pipelines that hide the failure of a job."""
     for line in crontab.guarded:
         if _has_pipefail(line):
@@ -60,7 +60,7 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 ):
                     filters = _final_filters(script, ShellCommandList([pipeline]), has_pipefail=True)
                     edits += tuple(*_allow_no_match(inner, grep) for inner, _, grep in filters)
-                yield CrontabProblem(
+                yield CrontabFinding(
                     WARNING, "crontab-pipe", line.entry.number, summary, impact, remedy, edits
                 )
 
@@ -109,7 +109,7 @@ def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
     return (TextEdit(settings.end(), settings.end(), f"{shell}set -o pipefail; "),)
 
 
-def check_filters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_filters(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a grep that filters a job's output, and whose exit code becomes the job's result."""
     for line in crontab.guarded:
         has_pipefail = _has_pipefail(line)
@@ -130,7 +130,7 @@ def check_filters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 is_own_shell = all(script is line.script for script, _, _ in filters)
                 fixes.append(_enable_pipefail(line) if is_own_shell else ())
             edits = tuple(*fix for fix in fixes) if all(fixes) else ()
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING, "crontab-filter", line.entry.number, summary, impact, "" if edits else remedy, edits
             )
 
@@ -179,20 +179,20 @@ def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str
     )
 
 
-def check_primary_tests(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_primary_tests(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report guarded lines that choose their machine themselves, by testing for the database's primary."""
     for line in filter(_tests_for_primary, crontab.guarded):
         summary = "this line seems to test for the database's primary, so it may be meant for every node"
         impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
         remedy = "move it to a file without a guard, or remove the test and connect to the primary's address"
-        yield CrontabProblem(INFO, "crontab-primary-test", line.entry.number, summary, impact, remedy)
+        yield CrontabFinding(INFO, "crontab-primary-test", line.entry.number, summary, impact, remedy)
 
 
 def _tests_for_primary(line: CrontabLine) -> bool:
     return PRIMARY_TEST.search(line.entry.line, line.entry.start) is not None
 
 
-def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines of the form `TEST && job`, which count as failed runs whenever the test is false.
 
     A test of the date, for example, is regularly false without anything being wrong.
@@ -217,7 +217,7 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if can_test_first and not job.settings.max_late_ms:
                 remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
             severity = WARNING if fixes else INFO
-            yield CrontabProblem(
+            yield CrontabFinding(
                 severity, "crontab-condition", line.entry.number, summary, impact, remedy, edits
             )
 

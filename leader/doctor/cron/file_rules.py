@@ -9,8 +9,8 @@ from pathlib import PurePath
 
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
-from leader.doctor.cron_shell_rules import BASH_BUILTINS
+from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding, missing_program_severity
+from leader.doctor.cron.shell_rules import BASH_BUILTINS
 from leader.doctor.schedule_spelling import spelling_hint
 from leader.guards.start import BUILT_IN
 from leader.jobs.crontab.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
@@ -57,47 +57,47 @@ KNOWN_COMMANDS = {
 ENCODING_REMEDY = "save it as UTF-8 without a byte-order mark, with LF at line ends"
 
 
-def check_encoding(content: bytes, cron: CronDialect, name: str) -> Iterator[CrontabProblem]:
+def check_encoding(content: bytes, cron: CronDialect, name: str) -> Iterator[CrontabFinding]:
     """Report encodings and line endings that cron misreads."""
     if content.startswith(UTF16_MARKS):
-        yield _encoding_problem(0, "it is saved as UTF-16", f"{cron.name} cannot read that")
+        yield _encoding_finding(0, "it is saved as UTF-16", f"{cron.name} cannot read that")
         return
     if content.startswith(codecs.BOM_UTF8):
-        yield _encoding_problem(
+        yield _encoding_finding(
             1, "it starts with a byte-order mark", f"{cron.name} treats it as part of the line"
         )
     if has_cr_line_endings(content):
         remedy = rf"{ENCODING_REMEDY}: sed -i 's/\r/\n/g' {shlex.quote(name)}"
-        yield _encoding_problem(0, "its lines end with CR", "cron reads the whole file as one line", remedy)
+        yield _encoding_finding(0, "its lines end with CR", "cron reads the whole file as one line", remedy)
     elif b"\r\n" in content:
         number = content[: content.index(b"\r\n")].count(b"\n") + 1
         impact = "cron keeps the CR in each command and blank line"
         remedy = rf"{ENCODING_REMEDY}: sed -i 's/\r$//' {shlex.quote(name)}"
-        yield _encoding_problem(number, "its lines end with CR LF", impact, remedy)
+        yield _encoding_finding(number, "its lines end with CR LF", impact, remedy)
 
 
-def _encoding_problem(
+def _encoding_finding(
     number: int, summary: str, impact: str, remedy: str = ENCODING_REMEDY
-) -> CrontabProblem:
-    return CrontabProblem(CRITICAL, "crontab-encoding", number, summary, impact, remedy)
+) -> CrontabFinding:
+    return CrontabFinding(CRITICAL, "crontab-encoding", number, summary, impact, remedy)
 
 
-def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report that the cron daemon is not running although the crontab has leader-only jobs."""
     if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
         summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
         remedy = "install and start cron: systemctl enable --now cron (or crond, or cronie)"
-        yield CrontabProblem(CRITICAL, "crontab-no-cron", 0, summary, impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-no-cron", 0, summary, impact, remedy)
 
 
-def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a crontab that cron ignores because of its name, or because it is in another cron's spool."""
     path, cron = PurePath(crontab.name), crontab.host.cron
     impact = "so no job in it ever starts"
     if crontab_user(crontab.name) and not has_valid_name(crontab.name, crontab.host):
         summary = f"{cron.name} does not read {path.parent}"
         remedy = f"install it with crontab(1): {shlex.join(['crontab', '-u', path.name, crontab.name])}"
-        yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
     elif path.parent.name == "cron.d" and not cron.files.fullmatch(path.name):
         valid_name = "".join(
             character if character in NAME_CHARACTERS - {"."} else "-" for character in path.name
@@ -105,10 +105,10 @@ def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         can_rename = cron.files.fullmatch(valid_name)
         remedy = f"rename it: {path.with_name(valid_name)}" if can_rename else "use the crontab of a user"
         summary = f"{cron.name} reads no file of this name in cron.d"
-        yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
 
 
-def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a system crontab that is not owned by root or is writable by others."""
     path, cron = PurePath(crontab.name), crontab.host.cron
     is_installed = crontab_owner(crontab.name) is SYSTEM
@@ -118,13 +118,13 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     impact = f"{cron.name} ignores such a system crontab"
     if mode & cron.forbidden_mode:
         severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {shlex.quote(crontab.name)}"
-        yield CrontabProblem(severity, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
+        yield CrontabFinding(severity, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
     elif crontab.file.st_uid != 0 and is_installed:
         remedy = f"chown root {shlex.quote(crontab.name)}"
-        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, "root does not own it", impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, "root does not own it", impact, remedy)
 
 
-def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a user's crontab that was copied into the spool directory with the wrong mode or owner."""
     cron = crontab.host.cron
     if crontab.file is None or not crontab_user(crontab.name):
@@ -134,28 +134,28 @@ def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     remedy = f"install it with crontab(1): {command}"
     if cron.spool_mode and mode != cron.spool_mode:
         impact = f"{cron.name} ignores a user's crontab unless its mode is {cron.spool_mode:o}"
-        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
     elif not has_valid_owner_and_mode(crontab.name, crontab.file, cron, crontab.host.root):
         summary = f"it belongs to uid {crontab.file.st_uid}, and its mode is {mode:o}"
         impact = f"{cron.name} ignores such a crontab"
-        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
 
 
-def check_links(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_links(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report an installed crontab that cron ignores because of a symbolic or hard link."""
     cron = crontab.host.cron
     if crontab.file and (summary := link_problem(crontab.name, crontab.file, cron, crontab.host.root)):
         impact = f"{cron.name} ignores such a crontab"
         remedy = "replace it with a copy that has the same owner and mode"
-        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
 
 
-def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a missing newline at the end of the file."""
     last = crontab.text.rpartition("\n")[2].strip(" \t")
     if last and last[0] != "#" and crontab.host.cron.needs_final_newline:
         summary, remedy = "the last line has no newline at its end", "add a newline at the end of the file"
-        yield CrontabProblem(
+        yield CrontabFinding(
             CRITICAL,
             "crontab-no-newline",
             crontab.text.count("\n") + 1,
@@ -165,25 +165,25 @@ def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         )
 
 
-def check_length(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_length(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report files and commands that exceed cron's length limits."""
     cron, count = crontab.host.cron, crontab.text.count("\n")
     if 0 < cron.max_lines < count:
         summary = f"the file has {count} lines, more than {cron.max_lines}"
         remedy = "spread them over several files"
-        yield CrontabProblem(
+        yield CrontabFinding(
             CRITICAL, "crontab-too-long", cron.max_lines + 1, summary, crontab.error_impact, remedy
         )
     for line in crontab.lines:
         if crontab.is_too_long(line.entry):
             summary = f"the command has more than {cron.max_command_bytes} bytes"
             remedy = "put the command into a script, and call that"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-too-long", line.entry.number, summary, crontab.error_impact, remedy
             )
 
 
-def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines that cron cannot parse."""
     for invalid in crontab.crontab.invalid if crontab.host.cron.ignored_on_error else ():
         pasted = tuple(
@@ -198,7 +198,7 @@ def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             else "crontab-unreadable"
         )
         summary = f"{crontab.host.cron.name} cannot read this line: {invalid.reason}"
-        yield CrontabProblem(
+        yield CrontabFinding(
             CRITICAL,
             code,
             invalid.number,
@@ -226,7 +226,7 @@ def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
     return "put a # in front of a comment, and join a continued command into one line"
 
 
-def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report schedules that never fire, or that lose some times to a reversed range such as `sat-sun`."""
     cron = crontab.host.cron
     for entry in (line.entry for line in crontab.checked_lines):
@@ -242,16 +242,16 @@ def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if uncertain and _matches_once_repaired(entry, ranges, cron):
             summary = f"some builds of {cron.name} read {' and '.join(uncertain)} as empty"
             impact = "the job may not start on those days, and leader does not report that as a missed run"
-            yield CrontabProblem(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
         elif entry.schedule and entry.schedule.is_empty:
             summary = "its schedule never matches" + (f", because {cause}" if ranges else "")
             remedy = remedy or "name a day of the month from 1 to 31"  # BusyBox accepts day 0
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-never", entry.number, summary, "so the job never starts", remedy
             )
         elif ranges:
             impact = "the job starts only at the schedule's other times"
-            yield CrontabProblem(CRITICAL, "crontab-schedule", entry.number, cause, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-schedule", entry.number, cause, impact, remedy)
 
 
 def _matches_once_repaired(entry: CronEntry, ranges: dict[str, str], cron: CronDialect) -> bool:
@@ -262,7 +262,7 @@ def _matches_once_repaired(entry: CronEntry, ranges: dict[str, str], cron: CronD
     return schedule is not None and not schedule.is_empty
 
 
-def check_field_suffix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_field_suffix(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report schedule fields with a suffix that cron ignores."""
     for line in crontab.checked_lines:
         words = WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t"))
@@ -274,20 +274,20 @@ def check_field_suffix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"{crontab.host.cron.name} reads {truncated[1]!r} of {truncated[0]!r}"
             impact = "it ignores the rest of the field"
             remedy = f"write {truncated[1]}, or use different syntax"
-            yield CrontabProblem(WARNING, "crontab-schedule", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-schedule", line.entry.number, summary, impact, remedy)
 
 
-def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a sixth schedule field, which only other schedulers support."""
     for line in crontab.checked_lines:
         first = line.entry.line[line.entry.start :].partition(" ")[0]
         if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
             summary = f"the command begins with {first!r}, as if a schedule had six fields"
             impact, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
-            yield CrontabProblem(CRITICAL, "crontab-schedule", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-schedule", line.entry.number, summary, impact, remedy)
 
 
-def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report an option before the command, such as cronie's `-n`, that this cron passes to the shell."""
     cron = crontab.host.cron
     for line in crontab.checked_lines if cron.ignored_on_error else ():
@@ -297,24 +297,24 @@ def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"{cron.name} has no option {option[1]}"
             impact = "it passes the option to the shell, so the job does not run"
             edit = TextEdit(*option.span(), "")
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=(edit,)
             )
 
 
-def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report typographic characters and HTML entities in commands."""
     for line in crontab.checked_lines:
         if line.character_fixes:
             first = line.character_fixes[0]
             summary = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
             impact = "it comes from a web page or a word processor, and means something else to the shell"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-character", line.entry.number, summary, impact, edits=line.character_fixes
             )
 
 
-def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_user(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report missing or unknown users in a system crontab."""
     for line in crontab.lines if crontab.has_users else ():
         entry = line.entry
@@ -324,7 +324,7 @@ def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 f"cron takes the next word for a user, and {crontab.error_impact}",
             )
             edit = TextEdit(entry.start, entry.start, "root ")
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-user-missing", entry.number, summary, impact, edits=(edit,)
             )
         elif not crontab.host.is_user(entry.user):
@@ -333,12 +333,12 @@ def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             touch = f"touch {shlex.quote(crontab.name)}"
             reload = f" and then run {touch}" if crontab.host.cron.caches_unknown_users else ""
             remedy = f"add the user{reload}, or "
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy, (edit,)
             )
 
 
-def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a draft that was read without a user column, but may name a user who is unknown here."""
     if not crontab.is_format_guessed or crontab.has_users or crontab.host.cron is ANACRON:
         return
@@ -355,7 +355,7 @@ def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         remedy = (
             "add the user or the program; to check a system crontab, put it into a directory named cron.d"
         )
-        yield CrontabProblem(
+        yield CrontabFinding(
             missing_program_severity(crontab), "crontab-user-unknown", number, summary, impact, remedy
         )
 
@@ -367,17 +367,17 @@ def possible_user(line: CrontabLine) -> str:
     return word if is_name and rest and not ARGUMENT_START.match(rest) else ""
 
 
-def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report users who were created after cron had rejected their lines."""
     for entry in crontab.late_user_entries:
         summary = f"the user {entry.user!r} was created after cron had read this file"
         # Only a warning: if the user was deleted and created again, cron still runs the file.
         impact = f"unless the user existed before, {crontab.error_impact} until the file changes"
         remedy = f"touch {shlex.quote(crontab.name)}"
-        yield CrontabProblem(WARNING, "crontab-user-unknown", entry.number, summary, impact, remedy)
+        yield CrontabFinding(WARNING, "crontab-user-unknown", entry.number, summary, impact, remedy)
 
 
-def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a user name before `leader` in a crontab that has no user column."""
     for line in crontab.calling if not crontab.has_users else ():
         script, call = line.calls[0]
@@ -385,7 +385,7 @@ def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"the user {call.before[0].text} precedes the command"
             impact = "a user's own crontab has no user field, so the shell looks for a command of that name"
             edit = script.text.replace_range(call.before[0].start, call.program.start, "")
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-user-extra", line.entry.number, summary, impact, edits=(edit,)
             )
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from leader.base.shell_parser import ShellCommandList, ShellPipeline, ShellToken, SimpleShellCommand, TextEdit
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
-from leader.doctor.cron_process_rules import CONTAINER_CLIENTS
+from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
+from leader.doctor.cron.process_rules import CONTAINER_CLIENTS
 from leader.jobs.crontab.guard_coverage import FILTERS, TESTS, executed_commands, may_start_job
 from leader.jobs.crontab.guarded_lines import (
     ASSIGNMENT,
@@ -25,7 +25,7 @@ MESSAGES = {"echo", "printf", "logger", "true", ":"}
 AND_OPERATOR = re.compile(r"\s*&&\s*")
 
 
-def check_guard_prefix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_guard_prefix(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix."""
     for line in crontab.calling:
         for script, call in () if line.incomplete_guards else line.calls:
@@ -42,7 +42,7 @@ def check_guard_prefix(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 edits = _move_prefix(line, script, call, jobs) if call.is_executed else ()
                 remedy = "" if edits else "put the prefix before each command that needs it"
                 number = line.entry.number
-                yield CrontabProblem(WARNING, "crontab-guard-prefix", number, summary, impact, remedy, edits)
+                yield CrontabFinding(WARNING, "crontab-guard-prefix", number, summary, impact, remedy, edits)
 
 
 def _leader_only_jobs(script: ParsedShellLine) -> list[SimpleShellCommand]:
@@ -96,7 +96,7 @@ def _move_prefix(
     )
 
 
-def check_inverted_guard(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_inverted_guard(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `leader is-leader || job` and `leader is-leader || echo standby; job`, which lack an exit."""
     for line in crontab.calling:
         scripts = [*line.script.all_scripts()] if line.script else []
@@ -113,7 +113,7 @@ def check_inverted_guard(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 remedy = "if that is intended, use ! leader is-leader && COMMAND; otherwise "
                 edits = [text.replace_range(start, start + 2, "&&")]
             summary, number = "leader is-leader || keeps no command from the followers", line.entry.number
-            yield CrontabProblem(
+            yield CrontabFinding(
                 severity, "crontab-guard-inverted", number, summary, impact, remedy, (*edits,)
             )
 

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
-from leader.doctor.cron_claim_rules import find_script_guard
-from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
+from leader.doctor.cron.claim_rules import find_script_guard
+from leader.doctor.cron.finding import CRITICAL, INFO, WARNING, CrontabFinding, format_line_numbers
 from leader.jobs.crontab.guard_coverage import executed_commands
 from leader.jobs.crontab.guarded_lines import (
     GUARDS,
@@ -53,7 +53,7 @@ TEXT_COMMANDS = {"echo", "printf", "logger", "mail", "mailx", "grep", "cd", "ssh
 HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
 
 
-def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs that every machine needs, but that SHELL=leader-once restricts to the leader."""
     impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
     remedy = "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
@@ -73,7 +73,7 @@ def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             severity, summary = INFO, "this line uses the host name, so it may be meant for every node"
         else:
             continue
-        yield CrontabProblem(severity, "crontab-every-node", line.entry.number, summary, impact, remedy)
+        yield CrontabFinding(severity, "crontab-every-node", line.entry.number, summary, impact, remedy)
 
 
 def _local_commands(line: CrontabLine) -> list[SimpleShellCommand]:
@@ -89,14 +89,14 @@ def _maintains_machine(command: SimpleShellCommand) -> bool:
     return has_system_argument or bool(names & PER_MACHINE_PROGRAMS)
 
 
-def check_cleanup_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_cleanup_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report guarded commands that free the machine's own disk, such as `docker system prune`."""
     for line in crontab.guarded:
         if name := next(_guarded_cleanups(line), ""):
             summary = f"this line cleans up with {name}, so it may be meant for every node"
             impact = "it runs only on the leader, so the other nodes are never cleaned"
             remedy = "unless the nodes share that storage, run it without a guard, from an unguarded file"
-            yield CrontabProblem(INFO, "crontab-every-node", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(INFO, "crontab-every-node", line.entry.number, summary, impact, remedy)
 
 
 def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
@@ -115,7 +115,7 @@ def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
                 yield name
 
 
-def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report job names that change with each deploy or look like an option."""
     for line in crontab.guarded:
         if not line.job:
@@ -131,10 +131,10 @@ def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = "name it at the start of the line: LEADER_JOB=NAME COMMAND"
         else:
             continue
-        yield CrontabProblem(WARNING, "crontab-job-name", line.entry.number, summary, impact, remedy)
+        yield CrontabFinding(WARNING, "crontab-job-name", line.entry.number, summary, impact, remedy)
 
 
-def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report crontab lines that have no leadership check and therefore run on every node."""
     others = [
         line for line in crontab.lines if not (line.is_guarded or line.is_launcher or find_script_guard(line))
@@ -145,7 +145,7 @@ def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     remedy = "leave them if they belong on every node; else put leader is-leader && before the command"
     if len(others) > 1 and crontab.host.cron.supports_shell:
         remedy += f", or all of them into a file of their own below SHELL={crontab.host.once_shell}"
-    yield CrontabProblem(
+    yield CrontabFinding(
         INFO,
         "crontab-unguarded",
         others[0].entry.number,
@@ -155,7 +155,7 @@ def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     )
 
 
-def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report the lines whose output cron sends by mail, unless `leader job logs` shows it after a failure."""
     mailing = [
         line
@@ -183,7 +183,7 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = f"check that every node can send mail, or {keep}"
         else:
             remedy = f'{keep}, or put this above line {number}: MAILTO=""'
-        yield CrontabProblem(INFO, "crontab-mailed", number, summary, impact, remedy)
+        yield CrontabFinding(INFO, "crontab-mailed", number, summary, impact, remedy)
 
 
 def _has_output(script: ParsedShellLine, commands: ShellCommandList) -> bool:

@@ -12,8 +12,8 @@ import redis
 from leader.agent.subscription import subscribe_to_cluster
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, TakeLease
 from leader.redis_client.endpoint import RedisCredentials
-from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
+from leader.redis_client.error_replies import MINIMAL_ACL, RedisFailureKind
+from leader.redis_client.failures import RedisFailure, RedisNoReplyError, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     LeaseTestClient,
@@ -33,11 +33,11 @@ PASSWORD = "s3cret"
 AGENT = RedisCredentials("agent", PASSWORD)
 
 
-async def refusal_problem(client: LeaseTestClient) -> RedisProblem:
-    """Send a request that the server must refuse, and return the problem."""
+async def refusal_failure(client: LeaseTestClient) -> RedisFailure:
+    """Send a request that the server must refuse, and return the failure."""
     with pytest.raises(RedisRefusalError) as refused:
         await client.send(client.call(ObserveLease()), registration="me")
-    return refused.value.problem
+    return refused.value.failure
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ async def test_replica_does_not_vote(quorum, client, setting):
     """A writable replica is found by the script. Without stale data, MASTERDOWN comes before the script."""
     admin(quorum, "CONFIG", "SET", setting, "no")
     admin(quorum, "REPLICAOF", "127.0.0.1", "1")
-    assert (await refusal_problem(client)).kind is RedisProblemKind.REPLICA
+    assert (await refusal_failure(client)).kind is RedisFailureKind.REPLICA
     if setting == "replica-read-only":
         assert admin(quorum, "DBSIZE") == 0
 
@@ -75,10 +75,10 @@ async def test_redis_cluster_node_does_not_vote(program: str) -> None:
     port = free_port_below(50_000)
     with servers(program, options=("--port", str(port), "--cluster-enabled", "yes")) as quorum:
         async with lease_client(quorum.urls[0]) as client:
-            problem = await refusal_problem(client)
-    assert problem.kind is RedisProblemKind.CLUSTER
-    assert "is a node of a Redis Cluster" in str(problem)
-    assert "list an independent server instead" in str(problem)
+            failure = await refusal_failure(client)
+    assert failure.kind is RedisFailureKind.CLUSTER
+    assert "is a node of a Redis Cluster" in str(failure)
+    assert "list an independent server instead" in str(failure)
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ async def test_server_that_may_evict_leases_does_not_vote(
             if votes:
                 assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             else:
-                assert policy in (await refusal_problem(client)).message
+                assert policy in (await refusal_failure(client)).message
                 assert admin(quorum, "DBSIZE") == 0
 
 
@@ -102,7 +102,7 @@ async def test_out_of_memory_is_reported(program: str) -> None:
     """At maxmemory without eviction, the script's first write fails, so nothing is stored."""
     with servers(program, options=("--maxmemory", "1")) as quorum:
         async with lease_client(quorum.urls[0]) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.OUT_OF_MEMORY
+            assert (await refusal_failure(client)).kind is RedisFailureKind.OUT_OF_MEMORY
         assert admin(quorum, "DBSIZE") == 0
 
 
@@ -114,7 +114,7 @@ async def test_failed_snapshot_is_reported(client, quorum):
     with contextlib.suppress(redis.ResponseError):
         admin(quorum, "BGSAVE")
     await eventually(lambda: "bgsave_status:err" in str(quorum.execute(0, "INFO", "persistence")))
-    assert (await refusal_problem(client)).kind is RedisProblemKind.CANNOT_SAVE
+    assert (await refusal_failure(client)).kind is RedisFailureKind.CANNOT_SAVE
 
 
 async def test_too_few_replicas_is_reported(program: str) -> None:
@@ -125,7 +125,7 @@ async def test_too_few_replicas_is_reported(program: str) -> None:
                 # This version does not apply the setting to scripts, so it still votes.
                 await client.send(client.call(ObserveLease()), registration="me")
             else:
-                assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_FEW_REPLICAS
+                assert (await refusal_failure(client)).kind is RedisFailureKind.TOO_FEW_REPLICAS
 
 
 async def test_busy_script_is_reported_until_it_is_killed(program: str) -> None:
@@ -134,9 +134,9 @@ async def test_busy_script_is_reported_until_it_is_killed(program: str) -> None:
         endless = asyncio.create_task(asyncio.to_thread(run_endless_script, quorum.urls[0]))
         async with lease_client(quorum.urls[0]) as client:
             await eventually(lambda: quorum.execute(0, "PING").startswith(b"-BUSY"))
-            problem = await refusal_problem(client)
-            assert problem.kind is RedisProblemKind.BUSY
-            assert problem.message.endswith("with SCRIPT KILL or SHUTDOWN NOSAVE")
+            failure = await refusal_failure(client)
+            assert failure.kind is RedisFailureKind.BUSY
+            assert failure.message.endswith("with SCRIPT KILL or SHUTDOWN NOSAVE")
             quorum.execute(0, "SCRIPT", "KILL")
             await endless
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
@@ -147,36 +147,36 @@ async def test_max_clients_is_reported(quorum, client):
     async with lease_client(quorum.urls[0], name="first") as first:
         await first.send()
         admin(quorum, "CONFIG", "SET", "maxclients", "1")
-        assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_MANY_CLIENTS
+        assert (await refusal_failure(client)).kind is RedisFailureKind.TOO_MANY_CLIENTS
 
 
 async def test_invalid_database_number_is_reported(quorum):
     """The number comes from the URL."""
     async with lease_client(f"{quorum.urls[0]}?db=99") as client:
-        assert (await refusal_problem(client)).kind is RedisProblemKind.DATABASE
+        assert (await refusal_failure(client)).kind is RedisFailureKind.DATABASE
 
 
 async def test_each_password_error_is_reported(quorum):
     """The password is unneeded, missing or wrong. The correct one, given in the URL, works."""
     url = quorum.urls[0]
     async with lease_client(url, credentials=RedisCredentials(password=PASSWORD)) as client:
-        assert (await refusal_problem(client)).kind is RedisProblemKind.NO_PASSWORD_SET
+        assert (await refusal_failure(client)).kind is RedisFailureKind.NO_PASSWORD_SET
     admin(quorum, "CONFIG", "SET", "requirepass", PASSWORD)
     async with lease_client(url) as client:
-        assert (await refusal_problem(client)).kind is RedisProblemKind.NOT_AUTHENTICATED
+        assert (await refusal_failure(client)).kind is RedisFailureKind.NOT_AUTHENTICATED
     async with lease_client(url, credentials=RedisCredentials(password="wrong")) as client:
-        problem = await refusal_problem(client)
-        assert problem.kind is RedisProblemKind.WRONG_PASSWORD
-        assert "wrong" not in problem.message
+        failure = await refusal_failure(client)
+        assert failure.kind is RedisFailureKind.WRONG_PASSWORD
+        assert "wrong" not in failure.message
     async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as client:
         assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 @pytest.mark.parametrize("right", ["+evalsha", "+script|load", "+hmget", "+hset", "+info", "+time"])
 async def test_missing_permission_is_reported_with_the_acl_rule_to_grant(quorum, right):
-    """Running the suggested command fixes the problem."""
+    """Running the suggested command fixes the failure."""
     async with agent_client(quorum, [rule for rule in ACL.split() if rule != right]) as client:
-        message = (await refusal_problem(client)).message
+        message = (await refusal_failure(client)).message
         assert message.endswith(f"ACL SETUSER agent {right}")
         admin(quorum, *message.partition("there: ")[2].split())
         await client.send(client.call(ObserveLease()), registration="me")
@@ -195,7 +195,7 @@ async def test_server_votes_without_permission_to_read_the_registry(quorum):
 async def test_missing_key_permission_is_reported(quorum):
     """The suggested pattern covers all of the cluster's keys."""
     async with agent_client(quorum, [*ACL.split(), "resetkeys"]) as client:
-        assert (await refusal_problem(client)).message.endswith("ACL SETUSER agent ~leader:test:*")
+        assert (await refusal_failure(client)).message.endswith("ACL SETUSER agent ~leader:test:*")
 
 
 @pytest.mark.parametrize("without", ["resetchannels", "-publish"])

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from leader.api.job_settings import LOCK
 from leader.base.shell_parser import SimpleShellCommand
-from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
+from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
 from leader.jobs.crontab.crontab_file import CrontabFile
 from leader.jobs.crontab.guarded_lines import (
     WRAPPERS,
@@ -44,30 +44,30 @@ def find_flock_lines(files: Iterable[CrontabFile]) -> Iterator[tuple[str, str]]:
         yield from ((file.name, line) for line in lines if "flock" in line)
 
 
-def check_skipped_scheduler(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_skipped_scheduler(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a framework's scheduler whose runs the guard skips, unless cron would skip them anyway."""
     for line in crontab.guarded if crontab.host.cron.starts_overlapping_runs else ():
         skips = any(job.prevents_overlap for job in line.once_jobs)
         if skips and LARAVEL_SCHEDULER.search(line.entry.line):
             summary = "schedule:run is skipped while one of its tasks is still running"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 INFO, "crontab-skipped-tasks", line.entry.number, summary, LOST_TASKS, LARAVEL_REMEDY
             )
 
 
-def check_flock(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_flock(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `flock` in the line of a job under `leader once`."""
     shared_words = _shared_words(crontab)
     for line in crontab.guarded:
         if line.script is None or not line.once_jobs:
             continue
-        problems = [
-            problem
+        findings = [
+            finding
             for script in line.script.all_scripts()
             for command, _ in simple_commands(script.tree)
-            if (problem := _check_command(line, script, command, shared_words))
+            if (finding := _check_command(line, script, command, shared_words))
         ]
-        yield from sorted(problems, key=lambda problem: problem.severity is INFO)[:1]
+        yield from sorted(findings, key=lambda finding: finding.severity is INFO)[:1]
 
 
 def _shared_words(crontab: ParsedCrontab) -> set[str]:
@@ -89,7 +89,7 @@ def _shared_words(crontab: ParsedCrontab) -> set[str]:
 
 def _check_command(
     line: CrontabLine, script: ParsedShellLine, command: SimpleShellCommand, shared_words: set[str]
-) -> CrontabProblem | None:
+) -> CrontabFinding | None:
     flock = _parse_flock(script, command)
     if flock is None or IS_NOT_EXCLUSIVE.search(flock.options):
         return None
@@ -119,7 +119,7 @@ def _check_command(
         remedy = f"if it is meant to prevent them, use {setting}"
     if not is_shared and LARAVEL_SCHEDULER.search(line.entry.line):
         impact, remedy = LOST_TASKS, f"remove flock, {LARAVEL_REMEDY}"
-    return CrontabProblem(severity, "crontab-flock", line.entry.number, summary, impact, remedy)
+    return CrontabFinding(severity, "crontab-flock", line.entry.number, summary, impact, remedy)
 
 
 def _parse_flock(script: ParsedShellLine, command: SimpleShellCommand) -> _Flock | None:

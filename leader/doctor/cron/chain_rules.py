@@ -15,7 +15,7 @@ from leader.base.durations import HOUR_MS, format_duration
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.doctor import DoctorFinding
-from leader.doctor.cron_problem import CRITICAL, WARNING
+from leader.doctor.cron.finding import CRITICAL, WARNING
 from leader.guards.line_name import job_name_for_line
 from leader.jobs.crontab.inventory_lines import schedule_text, to_schedule
 from leader.jobs.crontab.job_lines import cron_root

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 from leader.api.job_settings import MAX_RUN
 from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
-from leader.doctor.cron_problem import WARNING, CrontabProblem
-from leader.doctor.cron_result_rules import HIDDEN_FAILURE
+from leader.doctor.cron.finding import WARNING, CrontabFinding
+from leader.doctor.cron.result_rules import HIDDEN_FAILURE
 from leader.jobs.crontab.guarded_lines import (
     LeaderCommandArguments,
     ParsedShellLine,
@@ -27,7 +27,7 @@ DETACHING_CALL = re.compile(
 REMOTE_TIMEOUT = re.compile(r"(?:^|[\s/;&|(])timeout\s")
 
 
-def check_background(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_background(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs that start their work in the background, and so always succeed."""
     for line in crontab.guarded:
         for script in (*root.all_scripts() for _, root in line.job_scripts):
@@ -35,16 +35,16 @@ def check_background(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             yield from _detaching_call(line.entry.number, script)
 
 
-def _detaching_call(number: int, script: ParsedShellLine) -> Iterator[CrontabProblem]:
+def _detaching_call(number: int, script: ParsedShellLine) -> Iterator[CrontabFinding]:
     # An earlier command may start a service that the job needs, such as an SSH tunnel.
     last = script.tree.pipelines[-1].parts[-1]
     words = program_words(last, DETACHING_PROGRAMS) if isinstance(last, SimpleShellCommand) else []
     if call := DETACHING_CALL.match(" ".join(map(program_name, words))):
         summary, remedy = f"{call[0]} starts the job in the background", "run it in the foreground"
-        yield CrontabProblem(WARNING, "crontab-background", number, summary, BACKGROUND_IMPACT, remedy)
+        yield CrontabFinding(WARNING, "crontab-background", number, summary, BACKGROUND_IMPACT, remedy)
 
 
-def _background_lists(number: int, script: ParsedShellLine) -> Iterator[CrontabProblem]:
+def _background_lists(number: int, script: ParsedShellLine) -> Iterator[CrontabFinding]:
     text = script.text
     waits = [command for command, _ in simple_commands(script.tree) if command_name(command) == "wait"]
     if any(len(command.words) > 1 for command in waits):
@@ -58,13 +58,13 @@ def _background_lists(number: int, script: ParsedShellLine) -> Iterator[CrontabP
             impact = HIDDEN_FAILURE if waits else BACKGROUND_IMPACT
             if pipeline is script.tree.pipelines[-1]:
                 edit = text.replace_range(commands.end, pipeline.start + 1, "")
-                yield CrontabProblem(WARNING, "crontab-background", number, summary, impact, edits=(edit,))
+                yield CrontabFinding(WARNING, "crontab-background", number, summary, impact, edits=(edit,))
             else:
                 remedy = "remove the &, or wait for the result: COMMAND & pid=$!; OTHER && wait $pid"
-                yield CrontabProblem(WARNING, "crontab-background", number, summary, impact, remedy)
+                yield CrontabFinding(WARNING, "crontab-background", number, summary, impact, remedy)
 
 
-def check_remote_commands(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_remote_commands(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report time limits that end only the client of a remote command, such as ssh."""
     for line in crontab.guarded:
         for job, root in line.job_scripts:
@@ -81,7 +81,7 @@ def check_remote_commands(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 def _check_client(
     number: int, job: LeaderCommandArguments, command: SimpleShellCommand
-) -> CrontabProblem | None:
+) -> CrontabFinding | None:
     words = program_words(command, {"ssh", *CONTAINER_CLIENTS})
     arguments = [word.text for word in words[1:]]
     if not words or job.error or REMOTE_TIMEOUT.search(" ".join(arguments)):
@@ -105,7 +105,7 @@ def _check_client(
     # timeout(1) accepts only one unit.
     seconds = f"{max(1, limit_ms * 9 // 10_000)}s" if limit_ms else "DURATION"
     remedy = f"set a shorter limit on the far side: {example} timeout {seconds} COMMAND"
-    return CrontabProblem(WARNING, "crontab-remote-limit", number, summary, impact, remedy)
+    return CrontabFinding(WARNING, "crontab-remote-limit", number, summary, impact, remedy)
 
 
 def _command_lists(commands: ShellCommandList) -> Iterator[ShellCommandList]:

@@ -8,7 +8,7 @@ from itertools import takewhile
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.paths import choose_client_socket
 from leader.base.shell_parser import SimpleShellCommand, TextEdit
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
 from leader.guards.exit_code_rules import TESTS
 from leader.jobs.crontab.acceptance import ignores_malformed_file, malformed_lines
 from leader.jobs.crontab.crontab_file import CrontabFile
@@ -24,7 +24,7 @@ SLEEP_DURATION = re.compile(r"(\d{1,9}(?:\.\d+)?)([smh]?)")
 SLEEP_UNITS_MS = {"": 1000, "s": 1000, "m": MINUTE_MS, "h": HOUR_MS}
 
 
-def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines that seem to share a job name by mistake.
 
     One job may have several lines on purpose, such as a full backup on Sundays and a small one on other days.
@@ -41,18 +41,18 @@ def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         for key, gap_ms, edits in _jobs(line, entry.user):
             indexed = IndexedJobLine(crontab.name, entry, gap_ms, delay_ms or 0, command, always_claims)
             earlier = index.setdefault(key, [])
-            if problem := _find_conflict(indexed, earlier, crontab.host.cron):
-                yield replace(problem, remedy=problem.remedy + ("" if edits else RENAME), edits=edits)
+            if finding := _find_conflict(indexed, earlier, crontab.host.cron):
+                yield replace(finding, remedy=finding.remedy + ("" if edits else RENAME), edits=edits)
             # Only a conflict of commands or sleeps ends the search, so thousands of copies of one line would
             # all be compared with each other.
-            is_copy = problem is not None and not (problem.severity is CRITICAL and problem.blocks_start)
+            is_copy = finding is not None and not (finding.severity is CRITICAL and finding.blocks_start)
             if not (is_copy and any(_has_same_effect(indexed, other) for other in earlier)):
                 earlier.append(indexed)
 
 
 def _find_conflict(
     line: IndexedJobLine, earlier: Sequence[IndexedJobLine], cron: CronDialect
-) -> CrontabProblem | None:
+) -> CrontabFinding | None:
     """Return the most serious conflict with an earlier line. The caller completes its remedy."""
     number, found = line.entry.number, None
     for other in earlier:
@@ -64,15 +64,15 @@ def _find_conflict(
             impact = "the two calls count as one run, so the later one is skipped"
             remedy = "give both lines a gap that is shorter than the time between their calls, or "
             if _are_due_together(line, other, cron):
-                return CrontabProblem(CRITICAL, CODE, number, summary, impact, remedy)
-            found = found or CrontabProblem(WARNING, CODE, number, summary, impact, remedy)
+                return CrontabFinding(CRITICAL, CODE, number, summary, impact, remedy)
+            found = found or CrontabFinding(WARNING, CODE, number, summary, impact, remedy)
         elif has_same_delay and line.command != other.command and _are_due_together(line, other, cron):
             summary = f"{_location(other, line)} has the same job name and time, but another command"
             impact = "each run starts only one of the two commands, by chance"
             remedy = "delete the old line if a deploy has left it behind; to run both, "
-            return CrontabProblem(CRITICAL, CODE, number, summary, impact, remedy)
-        if (problem := _check_pair(line, other, cron)) and (not found or problem.severity is CRITICAL):
-            found = problem
+            return CrontabFinding(CRITICAL, CODE, number, summary, impact, remedy)
+        if (finding := _check_pair(line, other, cron)) and (not found or finding.severity is CRITICAL):
+            found = finding
     return found
 
 
@@ -105,19 +105,19 @@ def _calls_overlap(line: IndexedJobLine, other: IndexedJobLine) -> bool:
     )
 
 
-def _check_pair(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> CrontabProblem | None:
+def _check_pair(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> CrontabFinding | None:
     if _calls_overlap(line, other):
         summary = f"this is the same job as in {_location(other, line)}, at the same time"
         impact = "only one of the two runs each time"
         if (name := _differing_variable(line, other, cron)) and _are_due_together(line, other, cron):
             summary += f", but with another {name}"
-            return CrontabProblem(CRITICAL, CODE, line.entry.number, summary, impact, blocks_start=False)
+            return CrontabFinding(CRITICAL, CODE, line.entry.number, summary, impact, blocks_start=False)
     elif line.file != other.file and line.command != other.command:
         summary = f"{_location(other, line)} has the same job name, but another command"
         impact = "they share one history, so a success of one resolves a failure of the other"
     else:
         return None
-    return CrontabProblem(WARNING, CODE, line.entry.number, summary, impact)
+    return CrontabFinding(WARNING, CODE, line.entry.number, summary, impact)
 
 
 def _location(line: IndexedJobLine, seen_from: IndexedJobLine) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from leader.base.durations import format_duration
 from leader.base.shell_parser import TextEdit
-from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
+from leader.doctor.cron.finding import CRITICAL, INFO, WARNING, CrontabFinding, format_line_numbers
 from leader.jobs.crontab.dialects import NAMED, shortest_period_ms
 from leader.jobs.crontab.guarded_lines import GUARDS
 from leader.jobs.crontab.inventory_lines import to_schedule
@@ -16,7 +16,7 @@ from leader.model.schedule import UTC, Schedule, TimeZone
 RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\$\$")
 
 
-def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `@reboot` jobs that do not wait for leadership."""
     for line in crontab.calling:
         names = [call.name for _, call in line.calls if call.name in GUARDS]
@@ -27,10 +27,10 @@ def check_reboot_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 "no node leads when it has just booted, so the job runs nowhere",
             )
             remedy = "use leader run -- COMMAND, which waits to lead"
-            yield CrontabProblem(WARNING, "crontab-reboot", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-reboot", line.entry.number, summary, impact, remedy)
 
 
-def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report leader-only jobs whose randomized schedule may pick a different minute on each node."""
     for line in crontab.guarded:
         is_random = "~" in line.entry.line[: line.entry.user_at]
@@ -42,7 +42,7 @@ def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             impact = "cronie picks a different minute on each node, so a scheduled run may find no leader"
             if is_random and not crontab.host.cron.supports_random:
                 impact = f"{crontab.host.cron.name} reads only the number before it; {impact}"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING,
                 "crontab-minutes",
                 line.entry.number,
@@ -52,7 +52,7 @@ def check_random_minutes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             )
 
 
-def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report crontab lines that sleep for a random time before they check for leadership."""
     for line in crontab.calling:
         guards = [
@@ -63,10 +63,10 @@ def check_random_sleep(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = "a random sleep comes before the guard"
             impact = "the nodes call at different times, so a run can be repeated, lost or reported as missed"
             remedy = "sleep after the guard: leader once JOB -- bash -c 'sleep …; COMMAND'"
-            yield CrontabProblem(WARNING, "crontab-minutes", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-minutes", line.entry.number, summary, impact, remedy)
 
 
-def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs that lose runs when daylight saving time begins.
 
     Cron starts all runs of the skipped hour at once, and `leader once` treats them as a single run.
@@ -83,10 +83,10 @@ def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"cron starts {count} runs of this job together if it is due when summer time begins"
             impact = "calls within the gap count as one run"
             remedy = "if every run is needed, give each its own line and job name, or run the nodes in UTC"
-            yield CrontabProblem(INFO, "crontab-summer-time", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(INFO, "crontab-summer-time", line.entry.number, summary, impact, remedy)
 
 
-def check_zone_changes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_zone_changes(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report fixed-time jobs that are due in an hour that their CRON_TZ skips or repeats.
 
     cronie adjusts schedules only for the clock changes of the machine's own zone.
@@ -105,7 +105,7 @@ def check_zone_changes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"the job is due in an hour that summer time skips or repeats in {zone_name}"
             impact = f"{cron.name} does not adjust CRON_TZ lines, so that run can be lost or start twice"
             remedy = "schedule it outside that hour, or use CRON_TZ=UTC"
-            yield CrontabProblem(WARNING, "crontab-summer-time", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-summer-time", line.entry.number, summary, impact, remedy)
 
 
 def _is_due_in_clock_change(schedule: Schedule, zone: TimeZone) -> bool:
@@ -118,7 +118,7 @@ def _is_due_in_clock_change(schedule: Schedule, zone: TimeZone) -> bool:
     return False
 
 
-def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs that should use `--overlap skip` with this cron implementation.
 
     Some implementations do not start a job while its previous run is still active. Without that option,
@@ -135,10 +135,10 @@ def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             f"in {format_line_numbers(lines)}, start the command with LEADER_OVERLAP=skip, "
             "or pass --overlap skip to leader once"
         )
-        yield CrontabProblem(INFO, "crontab-overlap", lines[0].entry.number, summary, impact, remedy)
+        yield CrontabFinding(INFO, "crontab-overlap", lines[0].entry.number, summary, impact, remedy)
 
 
-def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs whose gap is at least as long as the schedule's period, and so suppresses runs."""
     for line in crontab.guarded:
         period_ms = shortest_period_ms(line.entry.schedule)
@@ -158,7 +158,7 @@ def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 f"{setting} is not less than the schedule's shortest period, {format_duration(period_ms)}"
             )
             impact = "the job cannot start again for that long, so scheduled runs are skipped"
-            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, summary, impact, remedy, edits)
+            yield CrontabFinding(CRITICAL, "crontab-gap", line.entry.number, summary, impact, remedy, edits)
 
 
 RULES = (

@@ -17,8 +17,8 @@ from leader.base.shell_parser import (
     TextEdit,
     tokenize,
 )
-from leader.doctor.cron_call_rules import wrap_in_shell
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.doctor.cron.call_rules import wrap_in_shell
+from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
 from leader.jobs.crontab.guard_coverage import executed_commands
 from leader.jobs.crontab.guarded_lines import (
     GUARDS,
@@ -42,7 +42,7 @@ LOG_FILE = re.compile(r"(?<![a-z])logs?(?![a-z])|\.(?:err|out)\W*$", re.IGNORECA
 APPEND_OPTION = re.compile(r"-[a-z]*a[a-z]*|--append")
 
 
-def check_truncated_files(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_truncated_files(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a file that gets a guarded job's output, but that every node truncates."""
     for line in crontab.calling:
         # leader-once guards a whole line. And the correction of an incomplete guard moves the file too.
@@ -62,7 +62,7 @@ def check_truncated_files(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             edits = _move_inside_guard(line, script, command, is_dash=is_dash)
             remedy = "" if edits else _advice(script, command)
             severity = WARNING if _is_log(file) else CRITICAL
-            yield CrontabProblem(
+            yield CrontabFinding(
                 severity, "crontab-truncates", line.entry.number, summary, impact, remedy, edits
             )
 

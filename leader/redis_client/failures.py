@@ -17,7 +17,7 @@ from redis.exceptions import InvalidResponse
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.errors import RedisServerUnusableError, describe_error
-from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, UNEXPECTED, RedisProblemKind
+from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, UNEXPECTED, RedisFailureKind
 
 _UNKNOWN_AUTHORITY = (
     "Redis server {name} presents a certificate from an authority that this node does not trust ({detail}); "
@@ -88,18 +88,18 @@ _HANDSHAKE_FAILED = (
 )
 
 
-def explain_tls_error(error: ssl.SSLError) -> tuple[RedisProblemKind, str]:
-    """Return the problem kind and message template for a TLS error."""
+def explain_tls_error(error: ssl.SSLError) -> tuple[RedisFailureKind, str]:
+    """Return the failure kind and message template for a TLS error."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return RedisProblemKind.CERTIFICATE, _CERTIFICATES.get(error.verify_code, _UNTRUSTED)
+        return RedisFailureKind.CERTIFICATE, _CERTIFICATES.get(error.verify_code, _UNTRUSTED)
     reason = getattr(error, "reason", None) or ""
     if reason in _PLAINTEXT_REASONS:
-        return RedisProblemKind.PLAIN_PORT, _NOT_TLS
+        return RedisFailureKind.PLAIN_PORT, _NOT_TLS
     if "CERTIFICATE_REQUIRED" in reason:
-        return RedisProblemKind.CERTIFICATE, _CLIENT_CERT_REQUIRED
+        return RedisFailureKind.CERTIFICATE, _CLIENT_CERT_REQUIRED
     if any(word in reason for word in _CLIENT_CERT_ALERTS):
-        return RedisProblemKind.CERTIFICATE, _CLIENT_CERT_REJECTED
-    return RedisProblemKind.TLS, _HANDSHAKE_FAILED
+        return RedisFailureKind.CERTIFICATE, _CLIENT_CERT_REJECTED
+    return RedisFailureKind.TLS, _HANDSHAKE_FAILED
 
 
 MAX_ERROR_CHARS, MAX_QUOTE_CHARS = 1000, 200
@@ -109,10 +109,10 @@ _SUBJECT = "Redis server {name}"
 
 
 @immutable
-class RedisProblem:
+class RedisFailure:
     """A fault of one Redis server, and its fix."""
 
-    kind: RedisProblemKind
+    kind: RedisFailureKind
     fault: str
     advice: str = ""
     predicate: str = field(default="", compare=False)
@@ -139,11 +139,11 @@ class RedisErrorContext:
 
 
 class RedisRequestError(RedisServerUnusableError):
-    """A request to a Redis server failed; `problem` describes the cause and suggests a fix."""
+    """A request to a Redis server failed; `failure` describes the cause and suggests a fix."""
 
-    def __init__(self, problem: RedisProblem) -> None:
-        self.problem = problem
-        super().__init__(problem.message)
+    def __init__(self, failure: RedisFailure) -> None:
+        self.failure = failure
+        super().__init__(failure.message)
 
 
 class RedisNoReplyError(RedisRequestError):
@@ -161,8 +161,8 @@ class RedisTlsFileError(RedisServerUnusableError):
     """A local certificate or key file is unreadable or invalid."""
 
 
-def explain_error_reply(context: RedisErrorContext, text: str) -> RedisProblem:
-    """Convert the Redis error reply `text` to a problem category and a user-facing message.
+def explain_error_reply(context: RedisErrorContext, text: str) -> RedisFailure:
+    """Convert the Redis error reply `text` to a failure category and a user-facing message.
 
     The whole text is searched for an error code such as READONLY, because Redis up to 6.2 puts a prefix
     before errors from Lua scripts.
@@ -172,52 +172,52 @@ def explain_error_reply(context: RedisErrorContext, text: str) -> RedisProblem:
         found = re.search(row.pattern, text)
         if found:
             details = {name: value or "" for name, value in found.groupdict().items()}
-            return _build_problem(row.kind, row.template, context, details)
-    return _build_problem(RedisProblemKind.UNEXPECTED, UNEXPECTED, context, {"text": text})
+            return _build_failure(row.kind, row.template, context, details)
+    return _build_failure(RedisFailureKind.UNEXPECTED, UNEXPECTED, context, {"text": text})
 
 
-def explain_malformed_reply(context: RedisErrorContext) -> RedisProblem:
+def explain_malformed_reply(context: RedisErrorContext) -> RedisFailure:
     """Describe a reply that follows the protocol, but is not what the request returns."""
-    return _build_problem(RedisProblemKind.UNEXPECTED, UNEXPECTED, context, {"text": "an unreadable reply"})
+    return _build_failure(RedisFailureKind.UNEXPECTED, UNEXPECTED, context, {"text": "an unreadable reply"})
 
 
-def explain_eligibility(context: RedisErrorContext, eligibility: str) -> RedisProblem:
+def explain_eligibility(context: RedisErrorContext, eligibility: str) -> RedisFailure:
     """Explain to the user why a Redis server cannot vote in elections.
 
     `eligibility` is the reason code from the server's reply, such as "replica".
     """
     word, _, detail = eligibility.partition(":")
     kind, template = ELIGIBILITIES.get(word, ELIGIBILITIES["mode"])
-    return _build_problem(kind, template, context, {"detail": detail})
+    return _build_failure(kind, template, context, {"detail": detail})
 
 
-def explain_timeout(context: RedisErrorContext, phase: str, timeout_ms: int) -> RedisProblem:
+def explain_timeout(context: RedisErrorContext, phase: str, timeout_ms: int) -> RedisFailure:
     """Describe a timeout in the given connection phase."""
     kind, template = _TIMEOUTS[phase]
-    return _build_problem(kind, template, context, {"timeout": str(timeout_ms)})
+    return _build_failure(kind, template, context, {"timeout": str(timeout_ms)})
 
 
-def explain_failure(context: RedisErrorContext, error: BaseException) -> RedisProblem:
+def explain_failure(context: RedisErrorContext, error: BaseException) -> RedisFailure:
     """Convert a Redis connection error (DNS, socket, TLS or protocol) to a category and a user message."""
     for cause in _causes(error):
         if isinstance(cause, RedisTlsFileError):
-            return RedisProblem(
-                RedisProblemKind.UNUSABLE_FILE,
+            return RedisFailure(
+                RedisFailureKind.UNUSABLE_FILE,
                 f"Redis server {context.name}: {cause}",
                 "correct tls under [quorum]",
             )
         if isinstance(cause, InvalidResponse):
-            return _build_problem(RedisProblemKind.PROTOCOL, _NOT_REDIS, context, {})
+            return _build_failure(RedisFailureKind.PROTOCOL, _NOT_REDIS, context, {})
         if isinstance(cause, OSError):
             kind, template = _classify_os_error(cause, context)
-            return _build_problem(kind, template, context, {"detail": _detail(cause)})
+            return _build_failure(kind, template, context, {"detail": _detail(cause)})
     kind, template = _describe_disconnect(context)
-    return _build_problem(kind, template, context, {})
+    return _build_failure(kind, template, context, {})
 
 
-def _build_problem(
-    kind: RedisProblemKind, template: str, context: RedisErrorContext, details: dict[str, str]
-) -> RedisProblem:
+def _build_failure(
+    kind: RedisFailureKind, template: str, context: RedisErrorContext, details: dict[str, str]
+) -> RedisFailure:
     """Fill in a template of the form "fault; advice". It is split first, since a detail may be any text."""
     details = {key: printable(value, MAX_QUOTE_CHARS) for key, value in details.items()}
     named = details.get("command", "").lower()
@@ -236,7 +236,7 @@ def _build_problem(
         "COMMAND": command.upper().replace("|", " "),
     }
     fault, _, advice = template.partition("; ")
-    return RedisProblem(
+    return RedisFailure(
         kind, *(part.format_map(known) for part in (fault, advice, fault.removeprefix(_SUBJECT)))
     )
 
@@ -260,7 +260,7 @@ def _detail(error: OSError) -> str:
     return os.strerror(error.errno)  # asyncio replaces it with "Connect call failed ('10.0.0.11', 7380)"
 
 
-def _classify_os_error(error: OSError, context: RedisErrorContext) -> tuple[RedisProblemKind, str]:
+def _classify_os_error(error: OSError, context: RedisErrorContext) -> tuple[RedisFailureKind, str]:
     if isinstance(error, ssl.SSLError):
         return explain_tls_error(error)
     if isinstance(error, socket.gaierror):
@@ -272,20 +272,20 @@ def _classify_os_error(error: OSError, context: RedisErrorContext) -> tuple[Redi
     return _REFUSED if error.errno == errno.ECONNREFUSED else _UNREACHABLE
 
 
-def _describe_disconnect(context: RedisErrorContext) -> tuple[RedisProblemKind, str]:
+def _describe_disconnect(context: RedisErrorContext) -> tuple[RedisFailureKind, str]:
     """Describe, for the user, a connection that the Redis server closed unexpectedly.
 
     With TLS, the cause may be a missing client certificate even if the server sent no TLS error.
     """
     if context.tls:
         return (
-            RedisProblemKind.CONNECTION_LOST,
+            RedisFailureKind.CONNECTION_LOST,
             _CLOSED + "if it wants a client certificate, set cert_file and key_file under [quorum] tls "
             "to one that it trusts",
         )
     # twemproxy sends no error either: it disconnects at any command that it lacks, such as CLIENT or SELECT.
     return (
-        RedisProblemKind.CONNECTION_LOST,
+        RedisFailureKind.CONNECTION_LOST,
         _CLOSED + "if that is a TLS port, write rediss://; "
         "if it is a proxy such as twemproxy (nutcracker), use the address of Redis itself",
     )
@@ -303,68 +303,68 @@ _CLOSED = (
 )
 
 _UNRESOLVED = (
-    RedisProblemKind.NAME_NOT_FOUND,
+    RedisFailureKind.NAME_NOT_FOUND,
     (
         "Redis server {name}: the name in {place} has no address ({detail}); "
         "correct it, or fix this node's resolver"
     ),
 )
 _UNREACHABLE = (
-    RedisProblemKind.UNREACHABLE,
+    RedisFailureKind.UNREACHABLE,
     "Redis server {name}{at} cannot be reached ({detail}); check network and firewall",
 )
 _DISCONNECT_ERRORS = (ConnectionResetError, BrokenPipeError, ConnectionAbortedError)
 
 _REFUSED = (
-    RedisProblemKind.REFUSED,
+    RedisFailureKind.REFUSED,
     "Redis server {name} refuses connections{at}; start its server, or correct the URL",
 )
 _SOCKETS = {
     errno.ENOENT: (
-        RedisProblemKind.NO_SOCKET,
+        RedisFailureKind.NO_SOCKET,
         "Redis server {name}: there is no socket {place}; start its server, or correct the URL",
     ),
     errno.ECONNREFUSED: (
-        RedisProblemKind.REFUSED,
+        RedisFailureKind.REFUSED,
         "Redis server {name}: nothing is listening on the socket {place}; start its server",
     ),
     errno.EACCES: (
-        RedisProblemKind.SOCKET_FORBIDDEN,
+        RedisFailureKind.SOCKET_FORBIDDEN,
         (
             "Redis server {name}: this user may not open the socket {place}; "
             "add it to the group of Redis, and set unixsocketperm 770 there"
         ),
     ),
     errno.ENOTSOCK: (
-        RedisProblemKind.NO_SOCKET,
+        RedisFailureKind.NO_SOCKET,
         "Redis server {name}: {place} is not a socket; correct the URL",
     ),
 }
 
 _TIMEOUTS = {
     "resolving": (
-        RedisProblemKind.RESOLVER_HUNG,
+        RedisFailureKind.RESOLVER_HUNG,
         (
             "Redis server {name}: no resolver answered for {place} within {timeout} ms; "
             "fix this node's name resolution, or write an address"
         ),
     ),
     "connecting": (
-        RedisProblemKind.TIMEOUT,
+        RedisFailureKind.TIMEOUT,
         (
             "Redis server {name}{at} did not let this node connect within {timeout} ms; "
             "check that its machine runs, and the network and firewalls in between"
         ),
     ),
     "handshaking": (
-        RedisProblemKind.PLAIN_PORT,
+        RedisFailureKind.PLAIN_PORT,
         (
             "Redis server {name} did not answer{at} in TLS within {timeout} ms; "
             "if that is a plain port, write redis:// instead of rediss://, else check the server's load"
         ),
     ),
     "answering": (
-        RedisProblemKind.TIMEOUT,
+        RedisFailureKind.TIMEOUT,
         (
             "Redis server {name} did not answer within {timeout} ms; "
             "check its machine and the network; leader doctor shows whether it is only slow"

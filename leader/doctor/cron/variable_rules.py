@@ -10,7 +10,7 @@ from leader.base.paths import choose_client_socket
 from leader.base.shell_parser import ShellToken, TextEdit
 from leader.config.keys import API, JOBS, VARIABLES
 from leader.doctor import FindingSeverity
-from leader.doctor.cron_problem import CRITICAL, INFO, USUAL_PATH, WARNING, CrontabProblem
+from leader.doctor.cron.finding import CRITICAL, INFO, USUAL_PATH, WARNING, CrontabFinding
 from leader.jobs.crontab.claiming_lines import find_ask_reason
 from leader.jobs.crontab.guarded_lines import (
     ASSIGNMENT,
@@ -44,7 +44,7 @@ MIN_SIMILARITY = 0.85
 """High enough that the shared prefix alone is no match."""
 
 
-def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report variables that cron ignores or misreads."""
     cron = crontab.host.cron
     for setting in crontab.crontab.settings:
@@ -53,18 +53,18 @@ def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             impact = "cron expands no variables there, so those directories are not searched"
             remedy = "list the directories in full" if "$" in path else ""
             edits = () if "$" in path else (TextEdit(0, len(setting.line), f"PATH={path}"),)
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", impact, remedy, edits
             )
         if setting.name == "CRON_TZ" and not cron.supports_time_zone:
             impact = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
             remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", impact, remedy
             )
 
 
-def check_tz_variable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_tz_variable(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a `TZ=` above jobs that no `CRON_TZ` schedules. It is a note, since the commands may need it."""
     cron = crontab.host.cron
     entries = (line.entry for line in crontab.checked_lines if cron.schedules_ignore_tz)
@@ -75,10 +75,10 @@ def check_tz_variable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             impact = f"{cron.name} starts those jobs by its own time zone"
             change = f"add CRON_TZ={setting.value}" if cron.supports_time_zone else "convert them to cron's"
             remedy = f"if the times are meant in the zone of this TZ, {change}"
-            yield CrontabProblem(INFO, "crontab-zone-ignored", setting.number, summary, impact, remedy)
+            yield CrontabFinding(INFO, "crontab-zone-ignored", setting.number, summary, impact, remedy)
 
 
-def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report standalone `LEADER_*=value` crontab lines that have no effect.
 
     LEADER_JOB works only on the same line as the job's command. The other variables have no effect if the
@@ -96,10 +96,10 @@ def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             continue
         summary = f"{setting.name} does nothing here"
         remedy = f"write it at the start of {position}: {setting.name}={setting.value} COMMAND"
-        yield CrontabProblem(WARNING, SETTING_IGNORED, setting.number, summary, impact, remedy)
+        yield CrontabFinding(WARNING, SETTING_IGNORED, setting.number, summary, impact, remedy)
 
 
-def check_inherited_parents(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_inherited_parents(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone."""
     last_number = max((line.entry.number for line in crontab.lines if line.job), default=0)
     for setting in crontab.crontab.settings if crontab.host.cron.supports_variables else ():
@@ -109,10 +109,10 @@ def check_inherited_parents(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = (
                 f"write it in each line that needs it: LEADER_NEEDS={''.join(setting.value.split())} COMMAND"
             )
-            yield CrontabProblem(WARNING, "crontab-parent-inherited", setting.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-parent-inherited", setting.number, summary, impact, remedy)
 
 
-def check_trailing_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_trailing_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report settings of leader-once that come after the last job."""
     last_number = max((line.entry.number for line in crontab.lines), default=0)
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
@@ -121,10 +121,10 @@ def check_trailing_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]
         if setting.name in ONCE_VARIABLES and setting.value and setting.number > last_number:
             summary, impact = f"{setting.name} does nothing here", "it applies only to the lines below it"
             remedy = "move it above the jobs that it is meant for"
-            yield CrontabProblem(WARNING, SETTING_IGNORED, setting.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, SETTING_IGNORED, setting.number, summary, impact, remedy)
 
 
-def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report job settings such as `LEADER_JOB=x` that are not at the start of the crontab command."""
     for line in crontab.lines:
         if not (line.script and (line.job or _is_plain(line))):
@@ -146,7 +146,7 @@ def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy, edits = "", (TextEdit(line.entry.start, line.entry.start, settings), *removals)
         else:
             remedy, edits = f"start the line with: {settings}COMMAND", ()
-        yield CrontabProblem(severity, SETTING_IGNORED, line.entry.number, summary, impact, remedy, edits)
+        yield CrontabFinding(severity, SETTING_IGNORED, line.entry.number, summary, impact, remedy, edits)
 
 
 def _is_plain(line: CrontabLine) -> bool:
@@ -154,12 +154,12 @@ def _is_plain(line: CrontabLine) -> bool:
     return not line.job and {call.name for _, call in line.calls} == {"is-leader"}
 
 
-def check_plain_alert_threshold(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_plain_alert_threshold(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report an invalid `LEADER_ALERT_AFTER` of an `is-leader` line. Its guard does not refuse it."""
     for line in filter(_is_plain, crontab.guarded):
         if not isinstance(error := read_alert_after(line, crontab.host.cron), int):
             texts = str(error), "every failure raises an alert", "correct the number"
-            yield CrontabProblem(WARNING, SETTING_IGNORED, line.entry.number, *texts)
+            yield CrontabFinding(WARNING, SETTING_IGNORED, line.entry.number, *texts)
 
 
 @immutable
@@ -209,7 +209,7 @@ def _is_ignored(line: CrontabLine, assignment: _Assignment) -> bool:
     return not assignment.is_before_first_command and value != line.assignments[name]
 
 
-def check_spaced_assignments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_spaced_assignments(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `LEADER_JOB = x job`. cron allows such spaces in a line of its own, but the shell does not."""
     for line in crontab.guarded:
         if line.script is None:
@@ -225,10 +225,10 @@ def check_spaced_assignments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]
         if edits:
             summary = "a setting has a space before its ="
             impact = "the shell takes the setting's name for a program, so the job does not run"
-            yield CrontabProblem(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=edits)
+            yield CrontabFinding(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=edits)
 
 
-def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report unknown or misspelled LEADER_* variable names, unless the crontab's own commands use them."""
     known = KNOWN_VARIABLES | set(VARIABLE_REFERENCE.findall(crontab.text))
     names = [(setting.number, setting.name) for setting in crontab.crontab.settings]
@@ -242,10 +242,10 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = f"write {similar[0]}" if similar else f"use one of {', '.join(CRONTAB_VARIABLES)}"
             if name in AGENT_VARIABLES:
                 summary, remedy = f"{name} is not a crontab setting", "set it in the agent's environment"
-            yield CrontabProblem(WARNING, "crontab-setting-unknown", number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-setting-unknown", number, summary, impact, remedy)
 
 
-def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report settings such as LEADER_MAX_RUN that a job will ignore.
 
     Most work only under SHELL=leader-once. One at the start of an `is-leader` line is surely meant for its
@@ -277,7 +277,7 @@ def _obeys(crontab: ParsedCrontab, line: CrontabLine, name: str, value: str | No
     return name == ALERT_AFTER.variable or value == "" or (name, value) == ("LEADER_OVERLAP", "allow")
 
 
-def _ignored_setting(severity: FindingSeverity, number: int, name: str) -> CrontabProblem:
+def _ignored_setting(severity: FindingSeverity, number: int, name: str) -> CrontabFinding:
     summary, impact = f"{name} does nothing here", "only leader-once reads it"
     if name == "LEADER_OVERLAP":
         impact = "outside leader-once it works only as skip, before an is-leader call that claims its runs"
@@ -285,10 +285,10 @@ def _ignored_setting(severity: FindingSeverity, number: int, name: str) -> Cront
         remedy = "name the election in the call: leader is-leader ELECTION"
     else:
         remedy = f"pass {JOB_SETTING_OPTIONS[name]} to leader once instead"
-    return CrontabProblem(severity, SETTING_IGNORED, number, summary, impact, remedy)
+    return CrontabFinding(severity, SETTING_IGNORED, number, summary, impact, remedy)
 
 
-def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines that will not find the running agent's socket."""
     supports_variables = crontab.host.cron.supports_variables
     for line in crontab.lines if crontab.host.socket else ():
@@ -306,7 +306,7 @@ def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = f"put this above line {line.entry.number}: {setting}"
             if not supports_variables:
                 remedy = f"write it at the start of each line: {setting} COMMAND"
-            yield CrontabProblem(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
             return
 
 

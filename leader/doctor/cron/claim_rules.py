@@ -7,7 +7,7 @@ from itertools import islice
 from pathlib import Path
 
 from leader.base.files import read_limited
-from leader.doctor.cron_problem import INFO, CrontabProblem
+from leader.doctor.cron.finding import INFO, CrontabFinding
 from leader.jobs.crontab.claiming_command import claiming_entry
 from leader.jobs.crontab.claiming_lines import resolve_claims
 from leader.jobs.crontab.command_lookup import MAX_SCRIPT_BYTES
@@ -24,7 +24,7 @@ SCRIPT_GUARD = re.compile(
 )
 
 
-def check_asking_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_asking_lines(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report scheduled lines that only ask, unless they use the answer for more than a guard."""
     lines, entries = {line.entry.number: line for line in crontab.guarded}, []
     for line in lines.values():
@@ -40,10 +40,10 @@ def check_asking_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         corrected = claiming_entry(crontab, line, guarded.ask_reason)
         remedy = f"write line {guarded.number} as: {corrected.line}" if corrected else advice.remedy
         summary = f"this line only asks who leads, because {advice.cause}"
-        yield CrontabProblem(INFO, CODE, guarded.number, summary, ASKING_IMPACT, remedy)
+        yield CrontabFinding(INFO, CODE, guarded.number, summary, ASKING_IMPACT, remedy)
 
 
-def check_guards_in_scripts(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_guards_in_scripts(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report scheduled lines without a guard whose script calls `leader is-leader`."""
     for line in crontab.lines:
         if line.entry.schedule and (guard := find_script_guard(line)):
@@ -56,7 +56,7 @@ def check_guards_in_scripts(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 "if the script does nothing on followers, guard the line as well: "
                 f"{entry.line[: entry.start]}{leader} {guard} && {job}"
             )
-            yield CrontabProblem(INFO, CODE, entry.number, summary, ASKING_IMPACT, remedy)
+            yield CrontabFinding(INFO, CODE, entry.number, summary, ASKING_IMPACT, remedy)
 
 
 def find_script_guard(line: CrontabLine) -> str:

@@ -10,10 +10,10 @@ import pytest
 from redis import exceptions
 from redis.exceptions import InvalidResponse
 
-from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, MINIMAL_ACL, RedisProblemKind
-from leader.redis_client.problems import (
+from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, MINIMAL_ACL, RedisFailureKind
+from leader.redis_client.failures import (
     RedisErrorContext,
-    RedisProblem,
+    RedisFailure,
     explain_eligibility,
     explain_error_reply,
     explain_failure,
@@ -31,27 +31,27 @@ RECORDED_ERRORS = [
 ]
 
 HANDWRITTEN_ERRORS = {
-    RedisProblemKind.SENTINEL: "LEADERSENTINEL",
-    RedisProblemKind.INCOMPLETE_INFO: "ERR LEADERINFO run_id",
-    RedisProblemKind.LOADING: "LOADING Redis is loading the dataset in memory",
-    RedisProblemKind.CLUSTER: "MOVED 3999 127.0.0.1:6381",
-    RedisProblemKind.DATABASE: "ERR DB index is out of range",
-    RedisProblemKind.PROTECTED: (
+    RedisFailureKind.SENTINEL: "LEADERSENTINEL",
+    RedisFailureKind.INCOMPLETE_INFO: "ERR LEADERINFO run_id",
+    RedisFailureKind.LOADING: "LOADING Redis is loading the dataset in memory",
+    RedisFailureKind.CLUSTER: "MOVED 3999 127.0.0.1:6381",
+    RedisFailureKind.DATABASE: "ERR DB index is out of range",
+    RedisFailureKind.PROTECTED: (
         "DENIED Redis is running in protected mode because protected mode is enabled and no password is set "
         "for the default user. In this mode connections are only accepted from the loopback interface."
     ),
-    RedisProblemKind.UNKNOWN_COMMAND: "ERR unknown command 'EVALSHA', with args beginning with: '2f' '2'",
-    RedisProblemKind.KEY: "ERR user_script:63: LEADERKEY wrongtype leader:prod:nodes "
+    RedisFailureKind.UNKNOWN_COMMAND: "ERR unknown command 'EVALSHA', with args beginning with: '2f' '2'",
+    RedisFailureKind.KEY: "ERR user_script:63: LEADERKEY wrongtype leader:prod:nodes "
     "script: on @user_script:63.",
-    RedisProblemKind.NO_PASSWORD_SET: "ERR Client sent AUTH, but no password is set",
-    RedisProblemKind.SCRIPT_WRITES: "ERR Write commands not allowed after non deterministic commands.",
-    RedisProblemKind.UNEXPECTED: "ERR something that no version says today",
+    RedisFailureKind.NO_PASSWORD_SET: "ERR Client sent AUTH, but no password is set",
+    RedisFailureKind.SCRIPT_WRITES: "ERR Write commands not allowed after non deterministic commands.",
+    RedisFailureKind.UNEXPECTED: "ERR something that no version says today",
 }
 
 
-def is_well_formed_message(problem: RedisProblem) -> bool:
+def is_well_formed_message(failure: RedisFailure) -> bool:
     """Check that the message names the server, has no placeholder left, and has a remedy or a hint."""
-    sentence = problem.message
+    sentence = failure.message
     return (
         "Redis server a" in sentence
         and not re.search(r"[{}\n]|\.$", sentence)
@@ -62,19 +62,19 @@ def is_well_formed_message(problem: RedisProblem) -> bool:
 @pytest.mark.parametrize(("kind", "versions", "text"), RECORDED_ERRORS)
 def test_every_recorded_redis_error_is_classified_and_explained(kind: str, versions: str, text: str) -> None:
     """The error code may appear anywhere in the text, because Redis up to 6.2 wraps script errors."""
-    problem = explain_error_reply(TCP_CONTEXT, text)
-    assert problem.kind == kind, versions
-    assert is_well_formed_message(problem), problem.message
+    failure = explain_error_reply(TCP_CONTEXT, text)
+    assert failure.kind == kind, versions
+    assert is_well_formed_message(failure), failure.message
 
 
 @pytest.mark.parametrize(("kind", "text"), HANDWRITTEN_ERRORS.items())
 def test_hard_to_reproduce_redis_errors_are_classified_and_explained(
-    kind: RedisProblemKind, text: str
+    kind: RedisFailureKind, text: str
 ) -> None:
     """Loading, another slot, protected mode, a Sentinel, a foreign key, an unknown error."""
-    problem = explain_error_reply(TCP_CONTEXT, text)
-    assert problem.kind == kind
-    assert is_well_formed_message(problem), problem.message
+    failure = explain_error_reply(TCP_CONTEXT, text)
+    assert failure.kind == kind
+    assert is_well_formed_message(failure), failure.message
 
 
 @pytest.mark.parametrize(
@@ -135,9 +135,9 @@ def test_redis_error_message_suggests_matching_remedy(text: str, remedy: str) ->
 @pytest.mark.parametrize("eligibility", ["replica", "cluster", "sentinel", "evicts:allkeys-lru", "mode:odd"])
 def test_ineligible_server_message_explains_reason(eligibility: str) -> None:
     """Each status that the script returns has a message."""
-    problem = explain_eligibility(TCP_CONTEXT, eligibility)
-    assert problem.kind == ELIGIBILITIES[eligibility.split(":", maxsplit=1)[0]][0]
-    assert is_well_formed_message(problem), problem.message
+    failure = explain_eligibility(TCP_CONTEXT, eligibility)
+    assert failure.kind == ELIGIBILITIES[eligibility.split(":", maxsplit=1)[0]][0]
+    assert is_well_formed_message(failure), failure.message
 
 
 def test_eviction_message_names_the_policy() -> None:
@@ -161,42 +161,42 @@ def tls_error(reason: str) -> ssl.SSLError:
 
 
 TCP_ERRORS = {
-    ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"): RedisProblemKind.REFUSED,
-    OSError(errno.EHOSTUNREACH, "No route to host"): RedisProblemKind.UNREACHABLE,
-    OSError(errno.ENETUNREACH, "Network is unreachable"): RedisProblemKind.UNREACHABLE,
-    ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"): RedisProblemKind.CONNECTION_LOST,
-    socket.gaierror(socket.EAI_NONAME, "Name or service not known"): RedisProblemKind.NAME_NOT_FOUND,
-    certificate_error(): RedisProblemKind.CERTIFICATE,
-    tls_error("WRONG_VERSION_NUMBER"): RedisProblemKind.PLAIN_PORT,
-    tls_error("TLSV13_ALERT_CERTIFICATE_REQUIRED"): RedisProblemKind.CERTIFICATE,
-    tls_error("NO_PROTOCOLS_AVAILABLE"): RedisProblemKind.TLS,
-    InvalidResponse("b'H'"): RedisProblemKind.PROTOCOL,
-    exceptions.ConnectionError("closed by the server"): RedisProblemKind.CONNECTION_LOST,
+    ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"): RedisFailureKind.REFUSED,
+    OSError(errno.EHOSTUNREACH, "No route to host"): RedisFailureKind.UNREACHABLE,
+    OSError(errno.ENETUNREACH, "Network is unreachable"): RedisFailureKind.UNREACHABLE,
+    ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"): RedisFailureKind.CONNECTION_LOST,
+    socket.gaierror(socket.EAI_NONAME, "Name or service not known"): RedisFailureKind.NAME_NOT_FOUND,
+    certificate_error(): RedisFailureKind.CERTIFICATE,
+    tls_error("WRONG_VERSION_NUMBER"): RedisFailureKind.PLAIN_PORT,
+    tls_error("TLSV13_ALERT_CERTIFICATE_REQUIRED"): RedisFailureKind.CERTIFICATE,
+    tls_error("NO_PROTOCOLS_AVAILABLE"): RedisFailureKind.TLS,
+    InvalidResponse("b'H'"): RedisFailureKind.PROTOCOL,
+    exceptions.ConnectionError("closed by the server"): RedisFailureKind.CONNECTION_LOST,
 }
 UNIX_ERRORS = {
-    FileNotFoundError(errno.ENOENT, "No such file or directory"): RedisProblemKind.NO_SOCKET,
-    PermissionError(errno.EACCES, "Permission denied"): RedisProblemKind.SOCKET_FORBIDDEN,
-    ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"): RedisProblemKind.REFUSED,
+    FileNotFoundError(errno.ENOENT, "No such file or directory"): RedisFailureKind.NO_SOCKET,
+    PermissionError(errno.EACCES, "Permission denied"): RedisFailureKind.SOCKET_FORBIDDEN,
+    ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"): RedisFailureKind.REFUSED,
 }
 
 
 @pytest.mark.parametrize(("error", "kind"), (TCP_ERRORS | UNIX_ERRORS).items())
-def test_connection_errors_are_classified_and_explained(error: Exception, kind: RedisProblemKind) -> None:
+def test_connection_errors_are_classified_and_explained(error: Exception, kind: RedisFailureKind) -> None:
     """This covers DNS, socket, TLS and protocol errors, also when a connection error wraps them."""
     wrapped = exceptions.ConnectionError("not connected")
     wrapped.__cause__ = error
     for shown in (error, wrapped):
-        problem = explain_failure(TCP_CONTEXT if error in TCP_ERRORS else UNIX_CONTEXT, shown)
-        assert problem.kind is kind
-        assert is_well_formed_message(problem), problem.message
+        failure = explain_failure(TCP_CONTEXT if error in TCP_ERRORS else UNIX_CONTEXT, shown)
+        assert failure.kind is kind
+        assert is_well_formed_message(failure), failure.message
 
 
 @pytest.mark.parametrize("phase", ["resolving", "connecting", "handshaking", "answering"])
 def test_timeout_in_each_phase_is_explained_with_its_duration(phase: str) -> None:
     """Resolving, connecting and waiting for the reply each have a different remedy."""
-    problem = explain_timeout(TCP_CONTEXT, phase, 1000)
-    assert "1000 ms" in problem.message
-    assert is_well_formed_message(problem)
+    failure = explain_timeout(TCP_CONTEXT, phase, 1000)
+    assert "1000 ms" in failure.message
+    assert is_well_formed_message(failure)
 
 
 def test_every_error_reply_rule_is_reachable() -> None:
@@ -213,8 +213,8 @@ def test_address_of_a_dead_server_appears_once(name: str, location: str) -> None
     """A default name already has it."""
     context = RedisErrorContext(name, location, "prod")
     refusal = explain_failure(context, OSError(errno.ECONNREFUSED, "Connection refused"))
-    for problem in (refusal, explain_timeout(context, "connecting", 1000)):
-        assert problem.message.count(":7380") == 1
+    for failure in (refusal, explain_timeout(context, "connecting", 1000)):
+        assert failure.message.count(":7380") == 1
 
 
 @pytest.mark.parametrize("phase", ["connecting", "answering"])

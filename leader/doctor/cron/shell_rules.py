@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from leader.base.shell_parser import TextEdit, tokenize
-from leader.doctor.cron_problem import CRITICAL, USUAL_PATH, WARNING, CrontabProblem, format_line_numbers
+from leader.doctor.cron.finding import CRITICAL, USUAL_PATH, WARNING, CrontabFinding, format_line_numbers
 from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, simple_commands
 from leader.jobs.crontab.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
 from leader.jobs.crontab.syntax import ONCE_SHELL, CrontabVariable
@@ -18,7 +18,7 @@ BASH_OPERATOR = re.compile(r"&>>?|<<<|(?<!\$)\{[\w./-]{0,80}(?:,|\.\.)[\w.,/-]{0
 QUOTED_OR_ESCAPED = re.compile(r"""(?P<double>"(?:[^"\\]|\\.)*+")|'[^']*'|\\.""")
 
 
-def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a SHELL= setting that names a missing program.
 
     Also report SHELL=leader-once if this cron implementation does not apply SHELL to every line.
@@ -34,7 +34,7 @@ def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 "some lines would run on every node",
                 "guard each line on its own: leader once JOB -c 'LINE'",
             )
-            yield CrontabProblem(CRITICAL, "crontab-shell-unfit", setting.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-shell-unfit", setting.number, summary, impact, remedy)
         elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
             name = (setting.value.split() or [""])[0].rpartition("/")[2]
             paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
@@ -46,10 +46,10 @@ def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = "" if path else "install it on every node first, or name another one by its full path"
             edits = (TextEdit(0, len(setting.line), f"SHELL={path}"),) if path else ()
             summary = f"there is no program {setting.value!r}"
-            yield CrontabProblem(CRITICAL, "crontab-shell", setting.number, summary, impact, remedy, edits)
+            yield CrontabFinding(CRITICAL, "crontab-shell", setting.number, summary, impact, remedy, edits)
 
 
-def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a misplaced SHELL=leader-once setting that leaves jobs running on every node.
 
     Either a later SHELL= line overrides the setting, or the setting comes after all jobs.
@@ -67,7 +67,7 @@ def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             remedy = f"{_keep_shell_remedy(crontab, setting)}; move jobs for every node to another file"
             # A section for every node may be intended, but not if its lines have settings of the guard.
             has_settings = any(name in CRONTAB_VARIABLES for line in unguarded for name in line.assignments)
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL if has_settings else severity,
                 SHELL_OVERRIDDEN,
                 setting.number,
@@ -80,10 +80,10 @@ def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         summary = f"SHELL={guard.value} guards no line"
         impact = "it applies only to the lines below it, so the jobs above it run on every node"
         remedy = "move it above the jobs that must run on one node, or delete it"
-        yield CrontabProblem(CRITICAL, "crontab-shell-unused", guard.number, summary, impact, remedy)
+        yield CrontabFinding(CRITICAL, "crontab-shell-unused", guard.number, summary, impact, remedy)
 
 
-def check_replaced_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_replaced_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a SHELL= that has no effect because SHELL=leader-once follows it."""
     for (setting, own_lines), (guard, lines) in pairwise(_shell_sections(crontab)):
         if own_lines or _shell_name(setting) in ("sh", "dash", ONCE_SHELL):
@@ -93,7 +93,7 @@ def check_replaced_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"the guard in line {guard.number} replaces SHELL={setting.value}"
             impact = f"/bin/sh runs {format_line_numbers(changed)} instead"
             remedy = _keep_shell_remedy(crontab, setting)
-            yield CrontabProblem(WARNING, "crontab-shell-replaced", setting.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-shell-replaced", setting.number, summary, impact, remedy)
 
 
 def _shell_sections(crontab: ParsedCrontab) -> list[tuple[CrontabVariable, list[CrontabLine]]]:
@@ -116,7 +116,7 @@ def _keep_shell_remedy(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
     return f"delete line {setting.number}, and start each command with LEADER_SHELL={setting.value}"
 
 
-def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report bash-only syntax in leader-only jobs that will be executed by the dash shell."""
     for line in crontab.guarded:
         for script, shell in _scripts_with_shells(line):
@@ -128,10 +128,10 @@ def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 impact = "dash starts the command in the background, so its failure counts as success"
             summary = f"{syntax} is bash syntax, but dash runs this command"
             remedy = _bash_remedy(crontab, line) if script is line.script else "run it with bash -c 'LINE'"
-            yield CrontabProblem(WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, remedy)
 
 
-def check_bash_redirects(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_bash_redirects(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `>& FILE` under dash, which accepts only a descriptor's number or `-` there."""
     for line in crontab.guarded:
         edits = tuple(
@@ -148,7 +148,7 @@ def check_bash_redirects(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if edits:
             summary = ">& FILE is bash syntax, but dash runs this command"
             impact = "dash ends with a syntax error, and does not start the command"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, edits=edits
             )
 

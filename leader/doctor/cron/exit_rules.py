@@ -11,8 +11,8 @@ from leader.base.shell_parser import (
     SimpleShellCommand,
     TextEdit,
 )
-from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
-from leader.doctor.cron_result_rules import HIDDEN_FAILURE
+from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
+from leader.doctor.cron.result_rules import HIDDEN_FAILURE
 from leader.guards.exit_code_rules import EXITS_ON_ERROR, TESTS
 from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, program_words, simple_commands
 from leader.jobs.crontab.parser import ParsedCrontab
@@ -35,7 +35,7 @@ CURL_CAN_FAIL = re.compile(
 """Matches --fail, also among short options, a file that may contain it, and a URL of another protocol."""
 
 
-def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs under cronic, which prints a failure and exits 0. chronic passes the exit code on."""
     for line in crontab.guarded:
         edits = tuple(
@@ -49,10 +49,10 @@ def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             is_installed = crontab.host.has_program("chronic", crontab.path(line.entry))
             remedy = "" if is_installed else "install moreutils on every node, and "
             summary = "cronic hides the exit code of the job"
-            yield CrontabProblem(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+            yield CrontabFinding(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
 
 
-def check_curl(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_curl(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs whose only work is a curl without --fail.
 
     Beside another program, curl may only report to a monitor, or that program may check the response.
@@ -70,22 +70,22 @@ def check_curl(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if all(requests) and not all(can_fail):
                 summary = "curl without --fail exits 0 when the server answers with an error, such as 500"
                 remedy = "add --fail, as in: curl --fail --silent --show-error URL"
-                yield CrontabProblem(
+                yield CrontabFinding(
                     INFO, "crontab-http-error", line.entry.number, summary, HIDDEN_FAILURE, remedy
                 )
 
 
-def check_follow_ups(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_follow_ups(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report jobs whose result is that of a follow-up command, as in `job || echo failed` or `job; rm x`."""
     for line in crontab.guarded:
         for _, script in line.job_scripts:
             for program, operator, edits in _hidden_results(script, script.tree):
                 summary = f"the command after {operator} hides the exit code of {program}"
                 remedy = "" if edits else "keep the exit code, as in: JOB; code=$?; OTHER; exit $code"
-                yield CrontabProblem(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+                yield CrontabFinding(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
 
 
-def check_sequences(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_sequences(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a job such as `renew; fine; notify`, whose result is only that of its last program.
 
     It is a note, because the later programs may be meant to run after a failure.
@@ -96,7 +96,7 @@ def check_sequences(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if programs:
             summary = f"the command after ; hides the exit code of {', '.join(dict.fromkeys(programs))}"
             remedy = "join the commands with &&, or give each its own line; add || true if one may fail"
-            yield CrontabProblem(INFO, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy)
+            yield CrontabFinding(INFO, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy)
 
 
 def _unchecked_programs(script: ParsedShellLine, commands: ShellCommandList) -> Iterator[str]:

@@ -7,8 +7,8 @@ from difflib import get_close_matches
 from leader.base.paths import choose_client_socket
 from leader.base.setting_commands import add_job_user_command, observe_election_advice
 from leader.base.shell_parser import ShellToken, SourceMappedText, TextEdit
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem, missing_program_severity
-from leader.doctor.cron_variable_rules import SELECTS_SOCKET
+from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding, missing_program_severity
+from leader.doctor.cron.variable_rules import SELECTS_SOCKET
 from leader.jobs.crontab.called_commands import direct_guards
 from leader.jobs.crontab.claiming_lines import PREPARATIONS
 from leader.jobs.crontab.command_lookup import program_paths, sourced_files
@@ -39,24 +39,24 @@ QUOTED_SCRIPT = re.compile(r"""'[^']+'|"(?:[^"\\]|\\.)+\"""")
 PIPE_OR_REDIRECT = re.compile(r"\s*(?:\|(?!\|)|[\d&]*[<>])")
 
 
-def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_percent(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report unescaped % characters that truncate a command."""
     for line in crontab.checked_lines:
         if line.stray_percents:
             summary = "the command has a % with no backslash before it"
             impact = "cron ends the command there, and passes the rest to its standard input"
             edits = tuple(TextEdit(index, index, "\\") for index in line.stray_percents)
-            yield CrontabProblem(CRITICAL, "crontab-percent", line.entry.number, summary, impact, edits=edits)
+            yield CrontabFinding(CRITICAL, "crontab-percent", line.entry.number, summary, impact, edits=edits)
 
 
-def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report shell syntax errors."""
     for line in crontab.checked_lines:
         settings = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
         if settings and line.shell == ONCE_SHELL:
             summary = "shell syntax follows a variable assignment, where a program is expected"
             edit = TextEdit(settings.end(), settings.end(), ";")
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL,
                 "crontab-syntax",
                 line.entry.number,
@@ -69,10 +69,10 @@ def check_syntax(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             is_wrapped = re.search(r"\bleader (?:once|run)\b.* -- ", line.entry.line)
             remedy = "give the whole line to -c, in quotes: leader once JOB -c 'LINE'" if is_wrapped else ""
             remedy = remedy or "fix the syntax error"
-            yield CrontabProblem(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, remedy)
 
 
-def check_executable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_executable(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report lines in which cron cannot find the `leader` executable."""
     program = crontab.host.program
     for line in crontab.calling:
@@ -86,7 +86,7 @@ def check_executable(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             impact = "the shell exits with 127 on every node, so the job runs nowhere"
             edits = [text.replace_range(word.start, word.end, program) for text, word in missing if program]
             remedy = "" if program else "call leader by its full path"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 CRITICAL, "crontab-not-found", line.entry.number, summary, impact, remedy, tuple(edits)
             )
 
@@ -102,7 +102,7 @@ def _is_missing(program: ShellToken, line: CrontabLine, crontab: ParsedCrontab) 
     return not crontab.host.has_program(program.text, crontab.path(line.entry))
 
 
-def check_program_paths(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_program_paths(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report absolute paths of programs and sourced files that this machine lacks."""
     host, severity = crontab.host, missing_program_severity(crontab)
     for line in crontab.checked_lines:
@@ -114,12 +114,12 @@ def check_program_paths(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"this machine has no {', and no '.join(missing)}"
             impact = "the command fails on a node that lacks it"
             remedy = "correct the path, make a program executable, or deploy the file before the line is due"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 severity, "crontab-program-missing", line.entry.number, summary, impact, remedy
             )
 
 
-def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report unknown `leader` subcommands."""
     for line in crontab.calling:
         for script, call in line.calls:
@@ -130,10 +130,10 @@ def check_subcommand(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 ]
                 code, summary = "crontab-unknown-command", f"leader has no command {call.name!r}"
                 remedy = "" if similar else "see leader --help"
-                yield CrontabProblem(CRITICAL, code, line.entry.number, summary, NO_RUN, remedy, (*edits,))
+                yield CrontabFinding(CRITICAL, code, line.entry.number, summary, NO_RUN, remedy, (*edits,))
 
 
-def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `leader` commands in the crontab that have invalid options, job names or election names."""
     alternative = _suggest_once_shell(crontab)
     for line in crontab.calling:
@@ -149,7 +149,7 @@ def check_arguments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 remedy = "fix the arguments"
                 if edits:
                     remedy = alternative if call.name == "once" else ""
-                yield CrontabProblem(CRITICAL, code, line.entry.number, summary, NO_RUN, remedy, edits)
+                yield CrontabFinding(CRITICAL, code, line.entry.number, summary, NO_RUN, remedy, edits)
 
 
 def _insert_dashes(
@@ -167,7 +167,7 @@ def _insert_dashes(
     return ()
 
 
-def check_once_line(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_once_line(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report crontab lines that the `leader-once` wrapper shell refuses because of an invalid variable."""
     for line in crontab.lines:
         error = line.job.error if line.job else ""
@@ -175,10 +175,10 @@ def check_once_line(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             error = f"LEADER_SHELL is {line.job.shell!r}, and there is no such program"
         if error:
             summary, remedy = f"leader-once refuses this line: {error}", "fix the line or its variables"
-            yield CrontabProblem(CRITICAL, "crontab-refused", line.entry.number, summary, NO_RUN, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-refused", line.entry.number, summary, NO_RUN, remedy)
 
 
-def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report recurring `leader run` calls that wait for leadership without a timeout."""
     host = crontab.host
     for line in crontab.calling:
@@ -189,13 +189,13 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             if "--service" in call.parsed.values:  # it accepts no --timeout
                 summary, impact = "leader run --service has a schedule", "each scheduled run adds a process"
                 place = "outside the crontab" if host.scheduler else "from a systemd unit or with @reboot"
-                yield CrontabProblem(WARNING, code, number, summary, impact, f"start it once, {place}")
+                yield CrontabFinding(WARNING, code, number, summary, impact, f"start it once, {place}")
             elif "--timeout" not in call.parsed.values:
                 severity = CRITICAL if _piles_up(line, call, host.cron) else WARNING
                 summary = "leader run has no --timeout"
                 impact = "on a follower it waits forever, and each scheduled run adds a process"
                 edit = script.text.insert_after(call.command.end, " --timeout 10s")
-                yield CrontabProblem(severity, code, number, summary, impact, edits=(edit,))
+                yield CrontabFinding(severity, code, number, summary, impact, edits=(edit,))
 
 
 def _piles_up(line: CrontabLine, call: ParsedLeaderCommand, cron: CronDialect) -> bool:
@@ -211,7 +211,7 @@ def _piles_up(line: CrontabLine, call: ParsedLeaderCommand, cron: CronDialect) -
     return first is call.program and not any(word.is_expanded for word in call.own_arguments)
 
 
-def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report commands that run on every node despite a leadership check earlier in their crontab line."""
     alternative = _suggest_once_shell(crontab)
     for number, guard in (
@@ -233,11 +233,11 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             operator = "the &> of other shells" if _ends_at_bash_redirect(guard) else operator
             summary = f"leader {name} is followed by {operator}, not by &&"
             impact = "the next command runs on every node"
-            yield CrontabProblem(CRITICAL, "crontab-guard-not-joined", number, summary, impact, remedy, edits)
+            yield CrontabFinding(CRITICAL, "crontab-guard-not-joined", number, summary, impact, remedy, edits)
         else:
             summary = f"leader {name}{' &&' * is_leader_check} guards the line only up to the {operator}"
             impact = f"the command after the {operator} also runs on nodes that do not lead"
-            yield CrontabProblem(CRITICAL, "crontab-guard-ends", number, summary, impact, remedy, edits)
+            yield CrontabFinding(CRITICAL, "crontab-guard-ends", number, summary, impact, remedy, edits)
 
 
 def _suggest_once_shell(crontab: ParsedCrontab) -> str:
@@ -346,7 +346,7 @@ def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[
     return text.replace_range(end - 1, end, ""), *edits
 
 
-def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_election(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report elections that are not in the configuration."""
     for line in crontab.lines if crontab.elections else ():
         requested = [(f"leader {call.name}", call.election) for _, call in line.calls if call.name in GUARDS]
@@ -363,10 +363,10 @@ def check_election(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             else:
                 summary, impact = f"there is no election {election!r}", f"{program} exits 2 on every node"
                 remedy = f"use one of these instead: {', '.join(sorted(crontab.elections))}"
-            yield CrontabProblem(CRITICAL, "crontab-election", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-election", line.entry.number, summary, impact, remedy)
 
 
-def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report users who lack permission to run jobs with `leader once`."""
     for line in crontab.guarded:
         user = line.entry.user or crontab.owner
@@ -375,10 +375,10 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if is_once and user and not changes_user and not crontab.host.may_claim(user):
             summary = f"the user {user} may not run jobs under leader once"
             remedy = f"to allow it, run on every node: {add_job_user_command(user)}"
-            yield CrontabProblem(CRITICAL, "crontab-user-refused", line.entry.number, summary, NO_RUN, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-user-refused", line.entry.number, summary, NO_RUN, remedy)
 
 
-def check_socket_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_socket_permission(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report users who cannot open the agent's socket, as under `[api] socket_mode = "0660"`."""
     host = crontab.host
     for line in crontab.guarded if host.socket else ():
@@ -388,7 +388,7 @@ def check_socket_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if is_own_call and socket == host.socket and host.is_socket_denied(user, socket):
             summary, impact = f"the user {user} cannot open {socket}", "so this node never starts the job"
             remedy = "add the user to [api] group, or check [api] socket_mode and the socket's directory"
-            yield CrontabProblem(CRITICAL, SOCKET_DENIED, line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, SOCKET_DENIED, line.entry.number, summary, impact, remedy)
 
 
 RULES = (

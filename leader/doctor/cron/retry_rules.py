@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from leader.base.durations import format_duration
 from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
-from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
+from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
 from leader.jobs.crontab.dialects import shortest_period_ms
 from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name
 from leader.jobs.crontab.parser import ParsedCrontab
@@ -16,11 +16,11 @@ LOG_PROGRAMS = {"logger", "systemd-cat", "mail", "mailx", "ts"}
 """Programs that read a log, in which the output of all attempts is welcome."""
 
 
-def check_retry_redirections(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_retry_redirections(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a redirection or pipe outside a `leader once` that retries, which all its attempts share."""
     for line in crontab.calling:
         if line.script and _has_shared_stream(line.script, line.script.tree, is_shared=False):
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING,
                 "crontab-retry-redirect",
                 line.entry.number,
@@ -56,7 +56,7 @@ def _is_log_program(part: SimpleShellCommand | CompoundShellCommand) -> bool:
     return isinstance(part, SimpleShellCommand) and command_name(part) in LOG_PROGRAMS
 
 
-def check_retry_delays(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_retry_delays(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report retries whose delays alone reach the job's next scheduled run."""
     for line in crontab.guarded:
         for job in line.once_jobs:
@@ -74,10 +74,10 @@ def check_retry_delays(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             elif job.settings.has_lock:
                 impact = "it keeps its lock meanwhile, so other runs wait or are skipped"
             remedy = "use fewer retries or a shorter delay"
-            yield CrontabProblem(WARNING, "crontab-retry-delay", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(WARNING, "crontab-retry-delay", line.entry.number, summary, impact, remedy)
 
 
-def check_delay_without_retries(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_delay_without_retries(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report a retry delay on a line that has no retries. A delay for the whole crontab is not reported."""
     for line in crontab.guarded:
         is_on_line = line.job is None or "LEADER_RETRY_DELAY" in line.assignments
@@ -86,18 +86,18 @@ def check_delay_without_retries(crontab: ParsedCrontab) -> Iterator[CrontabProbl
         ):
             summary, impact = "the retry delay does nothing here", "the job has no retries"
             remedy = "add LEADER_RETRIES=N" if line.job else "add --retries N"
-            yield CrontabProblem(
+            yield CrontabFinding(
                 WARNING, "crontab-setting-ignored", line.entry.number, summary, impact, remedy
             )
 
 
-def check_forced_runs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+def check_forced_runs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     """Report `leader once --force`, which is meant for an operator's single run."""
     for line in crontab.calling:
         if any(call.name == "once" and "--force" in call.parsed.values for _, call in line.calls):
             summary, impact = "--force switches the guard off", "so the job runs on every node"
             remedy = "remove it, and use leader job run JOB for a manual run"
-            yield CrontabProblem(CRITICAL, "crontab-forced", line.entry.number, summary, impact, remedy)
+            yield CrontabFinding(CRITICAL, "crontab-forced", line.entry.number, summary, impact, remedy)
 
 
 RULES = (check_retry_redirections, check_retry_delays, check_delay_without_retries, check_forced_runs)

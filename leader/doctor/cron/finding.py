@@ -13,10 +13,10 @@ USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @immutable
-class CrontabProblem:
-    """A problem found in a crontab, with a suggested fix as advice, text edits or both.
+class CrontabFinding:
+    """A finding found in a crontab, with a suggested fix as advice, text edits or both.
 
-    Line number 0 means that the problem concerns the whole file.
+    Line number 0 means that the finding concerns the whole file.
     """
 
     severity: FindingSeverity
