@@ -38,8 +38,6 @@ def majority_remedy(state: ClusterState) -> str:
 def _fault_of(state: ClusterState, server: RedisServerView) -> ServerFault:
     if fault := state.server_faults.get(server.name):
         return fault
-    if server.problem:  # a report that is derived from the agent's status has only this sentence
-        return ServerFault(server.problem)
     hosts = state.server_hosts
     silence = hosts.title(server.name) + " has not responded within the last lease"
     return ServerFault(silence, advice=hosts.silence_advice(server.name), is_silent=True)

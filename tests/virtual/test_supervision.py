@@ -123,6 +123,40 @@ def test_commands_work_on_an_agent_whose_features_failed_to_start(faults, cluste
         node.stop_agent()
 
 
+def listed_problems(machine) -> list[tuple[str, str]]:
+    """Return the kind and the job of each problem in an agent's verdict."""
+    return sorted((each["kind"], each["job"]) for each in machine.get("/v1/verdict")["problems"])
+
+
+def test_verdict_without_alerts_has_the_same_problems(faults, cluster):
+    """A cleared failure stays cleared, and a broken crontab stays listed."""
+    cluster.start("* * * * * root leader once pay -- pay\n", TWO_NODES)
+    node = cluster.leader()
+    run_job(node, "dump", 3)
+    run_job(node, "backup", 3)
+    node.output_of("leader job clear dump")
+    node.write_crontab("* * * * * root leader once bad --gap nonsense -- bad\n", "bad")
+    cluster.wait(minutes=2)
+    with_alerts = listed_problems(node)
+    assert {"crontab", "failed"} <= {kind for kind, _ in with_alerts}
+    with faults.planted(["alerts.start"], node):
+        node.reload_agent()
+        cluster.wait(seconds=40)
+        assert listed_problems(node) == sorted([*with_alerts, ("feature-down", "")])
+
+
+def test_verdict_without_alerts_does_not_list_the_drift_of_a_deploy(faults, cluster):
+    """With alerts, it would be listed only after ten minutes."""
+    cluster.start("0 3 * * * root leader once pay -- pay\n", TWO_NODES)
+    node = cluster.leader()
+    node.write_crontab("0 4 * * * root leader once new -- new\n", "new")
+    cluster.wait_for(lambda: node.get("/v1/drift")["problems"])
+    with faults.planted(["alerts.start"], node):
+        node.reload_agent()
+        cluster.wait(seconds=40)
+        assert listed_problems(node) == [("feature-down", "")]
+
+
 def test_fault_in_a_core_task_ends_the_agent(faults, cluster):
     """Vetoes depend on the cleanup of job histories, so the agent must not continue without it."""
     cluster.start(names=ONE_NODE)

@@ -9,7 +9,6 @@ import pytest
 
 from leader.agent.routes import make_router
 from leader.base.clock import wall_ms
-from leader.base.steps import run_at_once
 from leader.errors import Refused
 from leader.http_server.http import HttpRequest
 from leader.http_server.peers import PeerCredentials
@@ -19,7 +18,6 @@ from leader.jobs.claims.tick_claim import JobClaimRequest
 from leader.model.gap import LINE_NONCE_PREFIX
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.runs import RunRecord, RunState
-from leader.problems.problem_rules import report_from_status_in_steps
 from tests.support.schemas import check
 
 ROOT = PeerCredentials(pid=1, uid=0, gid=0, groups=frozenset({0}))
@@ -110,12 +108,3 @@ async def test_stop_is_refused_even_if_the_running_line_was_removed(agent):
     service.history.update(JobHistory(KEY, (run,)))
     with pytest.raises(Refused, match="no guard can stop it: kill it on a"):
         await service.stop(service.jobs_named("dump"), ROOT)
-
-
-async def test_ended_run_follows_a_miss_in_the_problems_from_the_status(agent):
-    """Those stand in while the alerts are down."""
-    miss = JobHistoryEntry.from_record(line_run(RunState.MISSED, seconds_ago=60))
-    agent.job_service.history.update(agent.job_service.history.get(KEY).merge(JobHistory(KEY, (miss,))))
-    jobs = run_at_once(agent.features.job_history.require().display.views())
-    report = run_at_once(report_from_status_in_steps(agent.status.view(), jobs, (), wall_ms(), ()))
-    assert [problem.kind for problem in report.problems if problem.job] == ["lost-runs"]
