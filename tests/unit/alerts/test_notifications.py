@@ -27,6 +27,16 @@ from tests.unit.problems.safeguard_examples import healthy_state
 FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", command="leader job logs pay")
 
 
+@pytest.mark.parametrize(
+    ("fields", "has_command"), [({}, False), ({"own_remedy": "restart it"}, True), ({"job": "pay"}, True)]
+)
+def test_status_command_is_left_out_only_if_the_advice_is_the_remedy(fields: dict, has_command: bool) -> None:
+    """After "run: leader resume", it would look like a part of that command."""
+    problem = Problem("no-spare", "a fault", advice="run: leader resume", command="leader status", **fields)
+    line = format_line(Notification(Alert(problem, 0), True, False))
+    assert line.endswith(": leader status") is has_command
+
+
 def test_failure_line_names_crontab_line_and_logs_command() -> None:
     """The line alone is enough."""
     line = format_line(Notification(Alert(FAILED, 0), True, False))

@@ -46,6 +46,15 @@ def test_report_has_the_time_of_the_first_doubled_run_and_both_nodes(cluster):
     assert SECOND_START_SCHEMA.decode(json.loads(stored)).problem.command == "leader job runs pay"
 
 
+def test_second_start_that_only_one_check_finds_is_not_reported(cluster):
+    """A waiting run looks like one until its ticket arrives."""
+    key = "pay", "default"
+    cluster.jobs[key] = JobHistory(key).with_runs([start("a", 1), start("b", 2)])
+    cluster.run(1)
+    del cluster.jobs[key]
+    assert reports_after(cluster, start("a", 1)) == []
+
+
 @pytest.mark.parametrize("old_state", ["running", "done", "failed", "stopped", "interrupted"])
 @pytest.mark.parametrize("new_state", ["running", "done", "interrupted"])
 def test_second_start_is_reported_whatever_the_states(cluster, old_state, new_state):
