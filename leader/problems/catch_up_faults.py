@@ -50,27 +50,28 @@ def catch_up_faults(state: ClusterState, elections: Iterable[str]) -> Iterator[S
 def _election_faults(
     state: ClusterState, election: str, candidates: Sequence[NodeCronSnapshot]
 ) -> Iterator[tuple[str, Fault]]:
-    """Yield each fault of these candidates in an election, after the name of its node."""
-    shown = state.job_names.shown
-    lines = {node.node: [line for line in node.lines(election) if line.catch_up_ms] for node in candidates}
-    jobs = {
-        node: {state.line_fingerprint(line): shown(line.job) for line in own} for node, own in lines.items()
-    }
-    all_jobs = {fingerprint: job for own in jobs.values() for fingerprint, job in own.items()}
-    for node in candidates:
-        if not all(line.has_launcher for line in lines[node.node]):
-            yield node.node, ("cron runs no launcher", LAUNCHER_REMEDY)
-        late_start_faults = [_late_start_fault(line, shown(line.job), node) for line in lines[node.node]]
-        yield from ((node.node, fault) for fault in late_start_faults if fault)
-        if all_jobs and (fault := _erasure_fault(node, jobs[node.node], all_jobs)):
-            yield node.node, fault
+    """Yield each fault of these candidates in an election, after the name of its node.
+
+    A node can lack the launcher, have a line that cannot start late, or lack a line that another one has.
+    """
+    shown, fingerprint = state.job_names.shown, state.line_fingerprint
+    catch_up_lines = [[line for line in node.lines(election) if line.catch_up_ms] for node in candidates]
+    jobs_by_node = [{fingerprint(line): shown(line.job) for line in lines} for lines in catch_up_lines]
+    all_jobs = {**jobs for jobs in jobs_by_node}
+    for node, lines, own_jobs in zip(candidates, catch_up_lines, jobs_by_node, strict=True):
+        faults = [
+            None if all(line.has_launcher for line in lines) else ("cron runs no launcher", LAUNCHER_REMEDY),
+            *(_late_start_fault(line, shown(line.job), node) for line in lines),
+            _erasure_fault(node, own_jobs, all_jobs),
+        ]
+        yield from ((node.node, fault) for fault in faults if fault)
 
 
 def _erasure_fault(
     node: NodeCronSnapshot, own_jobs: Mapping[str, str], all_jobs: Mapping[str, str]
 ) -> Fault | None:
     """Return why a node would erase catch-up lines as leader. The mappings have job names by fingerprint."""
-    if node.inventory is None:
+    if node.inventory is None or not all_jobs:
         return None
     if not node.inventory.are_lines_reliable:
         return "the crontab scan is unreliable", f"run there: {DOCTOR}"

@@ -6,6 +6,7 @@ It is derived from this node's leadership history and from the job histories, an
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from leader.base.snapshot import LeadershipPeriodView
 from leader.base.steps import Steps
 from leader.model.cluster_state import ClusterState, parse_utc
 from leader.model.job_history import JobHistory
@@ -43,22 +44,18 @@ class Outage(NamedTuple):
 
 def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage | None]:
     """Return the outage of an election that included the time `at_ms`, if there was one and it is over."""
-    periods = [period for period in state.leaderships() if period.election == election]
+    periods = [period for period in state.leaderships() if period.election == election]  # newest first
     later = [period for period in periods if parse_utc(period.began) > at_ms]
-    if not later or len(later) == len(periods):
+    if not later or len(later) == len(periods):  # it is not over, or this node knows no leader before it
         return None
     following, previous = later[-1], periods[len(later)]
-    earliest_ms, until_ms = parse_utc(previous.ended or following.began), parse_utc(following.began)
     # Other nodes may have led while this node was down, and their scheduled starts prove it. If this node saw
     # no leader from 1:00 to 3:00, but another node started a run at 2:30, the outage began at 2:30 or later.
-    for key in state.jobs:
-        with state.isolate_job(key):
-            runs = state.jobs[key].runs if key[1] == election else ()
-            starts = (run.started_ms for run in runs if run.is_scheduled_start and run.term < following.term)
-            earliest_ms = max((earliest_ms, *starts))
-        yield
-    outage = Outage(earliest_ms, earliest_ms, until_ms, {})
-    if not outage.covers(at_ms) or until_ms - earliest_ms <= MAX_FAILOVER_LEASES * state.view.lease_ms:
+    last_start_ms = yield from _last_start_before(state, following)
+    earliest_ms = max(parse_utc(previous.ended or following.began), last_start_ms)
+    outage = Outage(earliest_ms, earliest_ms, parse_utc(following.began), {})
+    is_failover = outage.until_ms - earliest_ms <= MAX_FAILOVER_LEASES * state.view.lease_ms
+    if is_failover or not outage.covers(at_ms):
         return None
     first_loss_ms = at_ms
     for key in sorted(state.jobs):
@@ -74,11 +71,24 @@ def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage 
     return outage if was_observed else outage._replace(latest_ms=max(earliest_ms, first_loss_ms))
 
 
+def _last_start_before(state: ClusterState, leadership: LeadershipPeriodView) -> Steps[int]:
+    """Return the time of the last scheduled start in the election's earlier terms, or 0."""
+    last_ms = 0
+    for key in state.jobs:
+        with state.isolate_job(key):
+            runs = state.jobs[key].runs if key[1] == leadership.election else ()
+            starts = (run.started_ms for run in runs if run.is_scheduled_start and run.term < leadership.term)
+            last_ms = max((last_ms, *starts))
+        yield
+    return last_ms
+
+
 def _labels(state: ClusterState, job: JobHistory, outage: Outage) -> Iterator[str]:
     """Yield a label for each run of the job that the outage interrupted, or that may start late."""
     for run in job.runs:
         if run.state == RunState.MISSED and outage.covers(run.tick_ms):
             forecast = state.late_run_forecast(job.key)
+            # A forecast is about the job's latest miss, which may have come after the outage.
             if forecast and outage.covers(forecast.tick_ms) and forecast.outcome in FORECAST_LABELS:
                 yield FORECAST_LABELS[forecast.outcome]
         elif run.state == RunState.INTERRUPTED and outage.overlaps(run.started_ms, run.wall_end_ms):

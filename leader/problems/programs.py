@@ -48,7 +48,10 @@ def missing_program_error(command: str, search_path: str | None = None) -> str:
 
 
 def _required_programs(command: str) -> Iterator[str]:
-    """Yield the literal programs of the first pipeline. Later ones may depend on its result or effects."""
+    """Yield the literal programs of the first pipeline. Later ones may depend on its result or effects.
+
+    For `LANG=C fmt | mail root; curl URL`, these are `fmt` and `mail`.
+    """
     try:
         pipelines = parse(command, is_dash=True).pipelines
     except ShellSyntaxError:
@@ -57,11 +60,16 @@ def _required_programs(command: str) -> Iterator[str]:
     if not pipelines or any(pipeline.operator == "||" for pipeline in pipelines):
         return
     for part in pipelines[0].parts:
-        if not isinstance(part, SimpleShellCommand) or any(w.raw.startswith("PATH=") for w in part.words):
-            continue
-        word = next((word for word in part.words if not ASSIGNMENT.match(word.raw)), None)
-        if word is None or set("$`*?[~{") & set(word.raw) or word.text in SHELL_BUILTINS:
-            continue
-        # A relative path depends on the agent's working directory.
-        if word.text.startswith("/") or "/" not in word.text:
-            yield word.text
+        if isinstance(part, SimpleShellCommand) and (program := _certain_program(part)):
+            yield program
+
+
+def _certain_program(command: SimpleShellCommand) -> str:
+    """Return a command's program, or "" if only the running shell can tell which file that is, if any."""
+    word = next((word for word in command.words if not ASSIGNMENT.match(word.raw)), None)
+    if word is None or word.text in SHELL_BUILTINS:
+        return ""
+    sets_path = any(each.raw.startswith("PATH=") for each in command.words)
+    is_expanded = not set("$`*?[~{").isdisjoint(word.raw)
+    is_relative = "/" in word.text and not word.text.startswith("/")
+    return "" if sets_path or is_expanded or is_relative else word.text

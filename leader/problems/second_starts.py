@@ -65,6 +65,10 @@ def second_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
 
 
 def _find_doubled_runs(job: JobHistory) -> Iterator[DoubledRun]:
+    """Yield each pair of scheduled starts whose later leader knew nothing of the earlier one's.
+
+    Say that web1 starts the run of 02:00 in term 7, and web2 starts it in term 8 with `is_first_start`.
+    """
     if len({run.term for run in job.runs}) < 2:  # noqa: PLR2004 - two leaders
         return
     # A result proves a start too, so the earlier run needs no mark.

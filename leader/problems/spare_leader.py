@@ -103,12 +103,13 @@ def spare_leader_problems(state: ClusterState) -> Iterator[Problem]:
 
 
 def _find_problem(state: ClusterState, election: str) -> Problem | None:
+    """Return the problem of an election in which only one node can lead, unless that seems to be intended."""
     able = _able_candidates(state, election)
-    if len(able) != 1:
+    if len(able) != 1:  # with none, the election has no leader, which is a problem of its own
         return None
     unable = unable_candidates(state, election)
     hosts_server = state.conditions_of(able[0]).hosts_server
-    if not hosts_server:
+    if not hosts_server:  # the group may have been scaled in, so only a spare that has died counts
         unable = unable._replace(stopped=_dead_spares(state, unable.stopped))
     has_endless_pause = any(state.conditions_of(node).is_paused_indefinitely for node in unable.paused)
     has_stopped_agent = bool(unable.stopped) and not _is_machine_down(state, unable.stopped)
@@ -151,7 +152,11 @@ def _is_machine_down(state: ClusterState, missing: list[str]) -> bool:
 
 
 def find_spare_leader_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
-    """Return how an election's lack of a spare leader has ended, or None if it may not have."""
+    """Return how an election's lack of a spare leader has ended, or None if it may not have.
+
+    It has recovered once two nodes can lead. It is removed once no missing node is expected back, as after
+    `leader forget`, or once no node has the election any more.
+    """
     election = problem.election
     live = _live_candidates(state, election)
     if len(live) > 1:

@@ -42,10 +42,11 @@ def describe_blocking_parent(state: ClusterState, job: JobHistory, run: JobHisto
     """Say which job has kept a run from starting, and what was wrong with it, as in "dump was disabled".
 
     A parent that did not start either is passed over, so all jobs of a chain name the one that needs repair.
+    If `report` needs `load`, which needs `dump`, then `report` too says "dump had failed".
     """
     chain, shown = [job.key[0]], state.job_names.shown
     while (name := state.run_ticket(job.key, run).blocker) and len(chain) <= MAX_CHAIN_LENGTH:
-        if name in chain:
+        if name in chain:  # a cycle
             first, last = shown(name), shown(chain[-1])
             return f"{first} needs itself" if first == last else f"{first} and {last} need each other"
         chain.append(name)
@@ -57,9 +58,11 @@ def describe_blocking_parent(state: ClusterState, job: JobHistory, run: JobHisto
             )
         parent_run = _last_run_before(parent, run)
         cause = parent_run and state.run_details(parent.key, parent_run.nonce).stop_cause
-        if parent_run is None or cause != StopCause.DEPENDENCY or state.is_removed(parent):
+        was_blocked_too = cause == StopCause.DEPENDENCY and not state.is_removed(parent)
+        if parent_run is None or not was_blocked_too:
             return f"{shown(name)} {_describe_parent(state, parent, parent_run, run)}"
         job, run = parent, parent_run
+    # The ticket that names the blocker is gone, since a job keeps only two; or the chain is too long.
     return f"{shown(chain[-1])} had not started" if len(chain) > 1 else f"a job of LEADER_NEEDS {NO_SUCCESS}"
 
 
@@ -77,15 +80,17 @@ def _last_run_before(parent: JobHistory, child_run: JobHistoryEntry) -> JobHisto
 def _describe_parent(
     state: ClusterState, parent: JobHistory, run: JobHistoryEntry | None, child_run: JobHistoryEntry
 ) -> str:
+    """Say what was wrong with a parent, whose last run before the child gave up was `run`."""
     line = state.lines.get(parent.key)
     if state.is_removed(parent):
         return "is no longer scheduled"
     if line and line.guard == CronGuardCommand.IS_LEADER:
         return PLAIN_PARENT
-    if run is None:
+    if run is None:  # a trimmed history may have lost it
         return NO_SUCCESS if parent.trimmed_ms else "had never run"
     if run.is_cancelled:
         return "was disabled" if state.disable_of(parent.key, child_run.wall_end_ms) else "was cancelled"
+    # A success before the child's call did not count, or the child would have started.
     if run.shown_state == RunState.DONE and run.wall_end_ms < child_run.started_ms:
         return "had only an outdated success"
     return PARENT_OUTCOMES.get(run.state, NO_SUCCESS)
