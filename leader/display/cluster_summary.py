@@ -70,11 +70,12 @@ def _vacancy_lines(verdict: Verdict) -> Iterator[StyledText]:
     vacant = [entry for entry in view.elections if not entry.leader]
     if not vacant:
         return
+    # A lost majority has no problem of this kind, since the verdict folds it into its own.
     if all(problem.kind != ProblemKind.NO_LEADER for problem in verdict.folded_problems):
         suffix = election_suffix(view.elections, *(entry.election for entry in vacant))
         is_unknown = any(entry.unknown for entry in vacant)
         yield cell(f"who leads{suffix} is unknown" if is_unknown else f"nobody leads{suffix}", "bold red")
-    if vacant[0].reason and view.tolerates >= 0:
+    if vacant[0].reason and view.tolerates >= 0:  # without a majority, the verdict has the reason
         suffix = election_suffix(view.elections, vacant[0].election)
         yield ShortNames.of(view).cell(f"this node does not lead{suffix}: " + vacant[0].reason)
 
@@ -82,6 +83,7 @@ def _vacancy_lines(verdict: Verdict) -> Iterator[StyledText]:
 def _leader_lines(
     view: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView]
 ) -> Iterator[StyledText]:
+    """Yield a line for each leader, such as "web1 has led for 3h". Many leaders are only counted."""
     names = ShortNames.of(view)
     elections_by_leader: dict[str, list[ElectionView]] = {}
     for entry in view.elections:
@@ -98,6 +100,7 @@ def _leader_lines(
         if None in durations_ms:
             yield cell(f"{leader} leads{suffix}", "bold green")
             continue
+        # A node may have led its elections for different times. The shortest then stands for all.
         durations = [whole_duration(ms) for ms in sorted(ms or 0 for ms in durations_ms)]
         duration = durations[0] if durations[0] == durations[-1] else f"at least {durations[0]}"
         yield cell(f"{leader} has led{suffix} for {duration}", "bold green")
@@ -110,6 +113,7 @@ def _tables(
     names = ShortNames.of(view)
     node_states = [node.label() for node in nodes]
     server_states = [StyledText(each.fault or "responds", each.style) for each in servers]
+    # Only the names can be shortened. The rest of each table is fixed, and both names share the `room`.
     node_rest = len(THIS_NODE + GAP) + _max_width(node_states)
     server_rest = len(GAP) + _max_width(server_states)
     room = width - node_rest - 2 * len(GAP) - server_rest
@@ -118,6 +122,7 @@ def _tables(
     if is_side_by_side:
         longest_server = max((len(each.short_name) for each in servers), default=0)
         longest_node = max(len(node.short_name) for node in nodes)
+        # The servers get half of the room, or more if the nodes do not need theirs.
         server_width = max(MIN_NAME_WIDTH, min(longest_server, max(room // 2, room - longest_node)))
         node_width = room - server_width
     node_rows: list[TableRow] = []
@@ -166,6 +171,7 @@ def _totals(view: ClusterStatusView, nodes: Sequence[NodePresenter]) -> StyledTe
 
 
 def _reason_lines(verdict: Verdict, nodes: Sequence[NodePresenter]) -> list[StyledText]:
+    """Say why the first few nodes are not ready, unless a problem of the verdict has said it already."""
     view, lines = verdict.view, []
     explained = {
         (name, STATES_BY_PROBLEM[problem.kind])
@@ -173,7 +179,7 @@ def _reason_lines(verdict: Verdict, nodes: Sequence[NodePresenter]) -> list[Styl
         if problem.kind in STATES_BY_PROBLEM
         for name in (problem.node, *problem.nodes)
     }
-    if view.pause:
+    if view.pause:  # this node knows more of its own pause than its entry has
         lines.append(ShortNames.of(view).cell(describe_pause(view.node, view.pause), "yellow"))
         explained.add((view.node, NodeState.PAUSED))
     unexplained = (node for node in nodes if node.reason and (node.name, node.state) not in explained)

@@ -22,21 +22,23 @@ def describe_misplaced_command(arguments: list[str], commands: Container[str]) -
 
 
 def _intended_arguments(arguments: list[str], commands: Container[str]) -> list[str]:
+    """Return the arguments that were probably meant, or none."""
     actions = SUBCOMMANDS["job"]
     match arguments:
         case ["job", word, *_] if word in actions or word.startswith("-"):
             pass  # the command exists, so its own error applies
         case ["jobs", action, *rest] if action in actions and _starts_with_name(rest):
-            return ["job", action, *rest]
+            return ["job", action, *rest]  # `jobs logs backup`
+        # `job list`, or `jobs show backup`. A lone `jobs status` asks for a job of that name.
         case ["job" | "jobs" as group, verb, *rest] if verb in DISPLAY_VERBS and (
             group == "job" or _starts_with_name(rest)
         ):
             return ["jobs", *rest]
         case ["job" | "jobs", name, action, *rest] if action in actions and not name.startswith("-"):
-            return ["job", action, name, *rest]
+            return ["job", action, name, *rest]  # `job backup logs`
         case ["job", name, *rest] if not _is_mistyped_action(name, rest):
-            return ["jobs", name, *rest]
-        case [command, *_] if command not in commands:
+            return ["jobs", name, *rest]  # `job backup`
+        case [command, *_] if command not in commands:  # `logs backup`, without its group
             return next(([group, *arguments] for group, names in SUBCOMMANDS.items() if command in names), [])
     return []
 

@@ -8,6 +8,7 @@ Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performa
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import product
 
 from leader.base.plurals import MAX_LISTED_NAMES, format_count
 from leader.base.sanitize import printable
@@ -80,9 +81,9 @@ def _healthy_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
 
 
 def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Sequence[str]]:
-    """Yield the parts of ever shorter summaries. The worst problem is first; omitted ones are counted.
+    """Yield the parts of ever shorter summaries, of which the caller takes the first that fits.
 
-    Advice goes before any problem does, except that of the worst one. The last summary always fits.
+    They give up, in turn: unfolded problems, exact names, all advice but the worst problem's, and problems.
     """
     view, reminders = verdict.view, verdict.reminders
     if not is_terminal:
@@ -90,25 +91,29 @@ def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
         yield [*(_with_advice(each, each.text) for each in verdict_messages(verdict, fold=False)), reminders]
     messages = verdict_messages(verdict)
     texts = [each.terminal_text(view) if is_terminal else each.text for each in messages]
-    shorten = ShortNames.of(view).shorten
-    advised = [_with_advice(message, text) for message, text in zip(messages, texts, strict=True)]
-    if len(messages[0].details) == 1:  # the fault of the only server matters more than its remedy
-        cause = texts[0] + ": " + messages[0].details[0]
-        yield [_with_advice(messages[0], cause), *advised[1:], reminders]
-        texts[0] = advised[0] = cause
+    advised = list(map(_with_advice, messages, texts, strict=True))
+    # A lost majority has the fault of each server as a detail. A single one matters more than the remedy.
+    if len(messages[0].details) == 1:
+        with_cause = texts[0] + ": " + messages[0].details[0]
+        yield [_with_advice(messages[0], with_cause), *advised[1:], reminders]
+        texts[0] = advised[0] = with_cause
     if not is_terminal:
         yield [*advised, reminders]
+    shorten = ShortNames.of(view).shorten
     texts, advised = list(map(shorten, texts)), list(map(shorten, advised))
     yield [*advised, reminders]
     yield [advised[0], *texts[1:], reminders]
-    reminder = REMINDERS_OMITTED if reminders else ""
     listed = [text for message, text in zip(messages, texts, strict=True) if message.problem]
+    yield from _with_fewer_problems(verdict, listed, advised_worst=advised[0])
+
+
+def _with_fewer_problems(verdict: Verdict, listed: list[str], advised_worst: str) -> Iterator[Sequence[str]]:
+    """Yield summaries that omit ever more of the last problems, and count them. The last one always fits."""
+    hint = REMINDERS_OMITTED if verdict.reminders else ""
     for count in range(len(listed), 0, -1):
-        rest = _count_omitted(verdict, count)
-        for first in (advised[0], listed[0]):
-            yield [first, *listed[1:count], rest, reminders]
-            yield [first, *listed[1:count], rest, reminder]
-    end = "".join(f"; {part}" for part in (_count_omitted(verdict, 1), reminder) if part)
+        for worst, reminders in product((advised_worst, listed[0]), (verdict.reminders, hint)):
+            yield [worst, *listed[1:count], _count_omitted(verdict, count), reminders]
+    end = "".join(f"; {part}" for part in (_count_omitted(verdict, 1), hint) if part)
     yield [_cut(listed[0], _room_for_summary(verdict.severity) - len(end)) + end]
 
 
@@ -126,6 +131,7 @@ def _with_advice(message: VerdictMessage, text: str) -> str:
 
 
 def _performance_data(agent: ClusterStatusView) -> list[str]:
+    """Return the values for graphs. `instances=2;3:;2:;0;3` warns below 3 votes, and is critical below 2."""
     total = len(agent.instances)
     voting = sum(instance.votes for instance in agent.instances)
     trips = [instance.round_trip_ms for instance in agent.instances if instance.round_trip_ms is not None]

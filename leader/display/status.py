@@ -215,7 +215,7 @@ def node_table(view: ClusterStatusView) -> TableData:
             *vitals_cells(node.vitals),
             cell(node.reason),
         )
-    if hidden:
+    if hidden:  # one row stands for the nodes that have been silent for the longest
         remark, state = cell("`leader status --json` lists them"), cell(NodeState.SILENT)
         table.add_row(cell(f"{len(hidden)} more"), cell(""), state, *[cell("")] * 6, remark)
     return table

@@ -51,12 +51,14 @@ def terminal_status(
     if not jobs:
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
+    # A tall terminal gets no longer list of healthy jobs than a usual one would without the problems.
     verdict_height = _count_lines(list(verdict_lines(verdict)), width)
     usual_lines = free_lines - max(0, height - USUAL_HEIGHT - verdict_height + 1)
     job_lines = list(_job_lines(verdict, jobs, len(jobs))) if len(jobs) <= usual_lines else []
     if not job_lines or _count_lines(job_lines, width) > usual_lines:
         row_count = min(sum(map(_is_in_trouble, jobs)), max(MIN_JOB_ROWS, free_lines))
         job_lines = list(_job_lines(verdict, jobs, row_count))
+        # The header and the footnotes need lines too, and each row may bring a footnote of its own.
         while row_count > MIN_JOB_ROWS and _count_lines(job_lines, width) > free_lines:
             job_lines = list(_job_lines(verdict, jobs, row_count := row_count - 1))
     return [*heading, BLANK, *job_lines, *footer]
@@ -114,7 +116,7 @@ def _drain_lines(verdict: Verdict) -> list[StyledText]:
 
 
 def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: int) -> Iterator[OutputPart]:
-    """Yield the first jobs, which are the most urgent ones."""
+    """Yield a table of the most urgent jobs, a line that counts the others, and the table's footnotes."""
     jobs = sorted(jobs, key=lambda job: not _is_in_trouble(job))
     messages, shown = verdict_messages(verdict), jobs[:row_count]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
@@ -127,6 +129,7 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: 
     # The verdict has folded these into one line, which the notes must not undo.
     described += [problem for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
     yield from job_notes(shown, {problem.key for problem in described})
+    # The line that counts the other jobs may say "ended" too, which then needs its footnote.
     if not any(job.has_ended_runs for job in shown) and any(job.group() is JobGroup.ENDED for job in jobs):
         yield StyledText(ENDED_NOTE, NOTE_STYLE)
 

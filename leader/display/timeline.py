@@ -41,28 +41,31 @@ def leadership_periods(
 
     A short gap is drawn wider than it was, so it must come last. Any time that no period covers is unknown.
     """
-    known_until_ms = now_ms
-    if election.unknown:  # the history still calls its last leadership current
-        ages_ms = sorted(now_ms if s.answered_ms_ago is None else s.answered_ms_ago for s in view.instances)
-        known_until_ms -= max(ages_ms[: view.majority], default=0)
-    entries = (entry for entry in leaderships if entry.election == election.election)
+    known_until_ms = _last_majority_ms(view, now_ms) if election.unknown else now_ms
     led, vacant = [], [Period(PeriodKind.UNKNOWN, known_until_ms, now_ms)] if election.unknown else []
+    entries = (entry for entry in leaderships if entry.election == election.election)
     for index, entry in enumerate(islice(entries, MAX_LEADERSHIPS)):
+        is_newest, has_own_expiry = (
+            index == 0,
+            (entry.node, entry.cause) == (view.node, LeadershipEndCause.EXPIRED),
+        )
         began_ms, ended_ms = parse_utc(entry.began), parse_utc(entry.ended) if entry.ended else known_until_ms
         # An agent that was down dates the end to its own return, although other nodes may have led since.
-        was_down = (
-            entry.cause == LeadershipEndCause.EXPIRED
-            and entry.node == view.node
-            and index
-            and entry.gap_ms is None
-        )
+        was_down = has_own_expiry and not is_newest and entry.gap_ms is None
         is_unseen = was_down or entry.cause == LeadershipEndCause.UNSEEN
         led.append(Period(PeriodKind.UNSEEN if is_unseen else PeriodKind.LED, began_ms, ended_ms, entry.node))
-        is_vacant_now = not (index or election.leader or election.unknown or is_unseen)
+        # The history has a gap only once the next leader has begun, so the present one is measured here.
+        is_vacant_now = is_newest and not (election.leader or election.unknown or is_unseen)
         gap_ms = now_ms - ended_ms if is_vacant_now else entry.gap_ms or 0
         if gap_ms >= MAX_HANDOVER_MS:
             vacant.append(Period(PeriodKind.NOBODY, ended_ms, ended_ms + gap_ms))
     return [*reversed(led), *vacant]
+
+
+def _last_majority_ms(view: ClusterStatusView, now_ms: int) -> int:
+    """Return when a majority of the servers last responded. The history cannot know of any later change."""
+    ages_ms = sorted(now_ms if it.answered_ms_ago is None else it.answered_ms_ago for it in view.instances)
+    return now_ms - max(ages_ms[: view.majority], default=0)
 
 
 def led_for_ms(election: ElectionView, leaderships: Iterable[LeadershipPeriodView]) -> int | None:

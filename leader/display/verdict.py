@@ -84,6 +84,7 @@ def verdict_messages(
                 format_count(more, "more failing job") if is_failure else f"{more} more ({printable(kind)})"
             )
             messages.append(VerdictMessage(severity_of(problems[-1]), f"and {rest}"))
+    # Two problems can have the same words, as for a node that is rejected in two elections.
     return list({message.text: message for message in messages}.values())
 
 

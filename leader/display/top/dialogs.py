@@ -78,7 +78,7 @@ d                     step down from the election (asks)
 p, u                  pause, resume this node (asks)
 g                     the safeguards, and why any is off
 ?                     help;  q, ctrl+c: quit
-{RUN_MARKS_LEGEND}
+{"  ".join(RUN_MARKS_LEGEND)}
 ● vote  ○ no vote  ┃ new leader  ░ no leader  ? unknown"""
 
 

@@ -1,6 +1,6 @@
 """The web page's document: the verdict and who leads, followed by the overview or by one job."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from leader.base.plurals import MAX_LISTED_NAMES
@@ -77,25 +77,24 @@ def _problem(message: VerdictMessage, data: WebPageData, query: WebPageQuery) ->
 
 def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQuery) -> str:
     """Link a problem to its jobs: where its sentence names them, or else after it."""
-    at_line = (
-        job.job
-        for job in data.jobs.jobs
-        for line in job.lines
-        if f"{line.file}:{line.number}" == problem.location
-    )
-    names = [problem.job] if problem.job else list(problem.jobs or (problem.location and at_line))
-    # The link has the exact name, so that a bookmark outlasts changes to other lines.
-    urls = {data.annotations.shown_name(name): query.job_url(name) for name in names}
+    jobs = {Mention("job", data.annotations.shown_name(job)): job for job in _affected_jobs(problem, data)}
 
-    def link(name: str) -> str:
-        return element("a", cell(name).text, href=urls[name])
+    def words(part: Part) -> str:
+        if isinstance(part, Mention) and part in jobs:
+            # The link has the exact name, so that a bookmark outlasts changes to other lines.
+            return element("a", cell(part.text).text, href=query.job_url(jobs[part]))
+        return Sentence(part)
 
-    linked: dict[Part, str] = {
-        part: link(name) for name in urls if (part := Mention("job", name)) in parts_of(text)
-    }
-    words = (linked.get(part) or Sentence(part) for part in parts_of(text))
-    unnamed = [] if linked else list(urls)[:MAX_LISTED_NAMES]
-    return join([*words, *(*(" → ", link(name)) for name in unnamed)])
+    appended = list(jobs)[:MAX_LISTED_NAMES] if set(parts_of(text)).isdisjoint(jobs) else []
+    return join(map(words, [*parts_of(text), *(*(" → ", job) for job in appended)]))
+
+
+def _affected_jobs(problem: Problem, data: WebPageData) -> Sequence[str]:
+    """Return the jobs that a problem names, or else those at its crontab line."""
+    if problem.job or problem.jobs or not problem.location:
+        return [problem.job] if problem.job else problem.jobs
+    lines = ((job.job, f"{line.file}:{line.number}") for job in data.jobs.jobs for line in job.lines)
+    return [job for job, location in lines if location == problem.location]
 
 
 def _head(title: str, query: WebPageQuery) -> Iterator[Html]:
