@@ -9,7 +9,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from leader.admin.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
+from leader.admin.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed, kill_majority
 from leader.admin.demo.nodes import DemoNode
 from leader.admin.demo.stage import (
     INSTANCES,
@@ -130,7 +130,7 @@ class DemoChapterRunner:
         if not run_chapter(self._cluster, chapter, self.outcome):
             self._cluster.heal()
         self.chapter = f"{chapter.title}: done"
-        if chapter not in OPENING and chapter.title != "a majority killed":
+        if chapter not in OPENING and chapter.run is not kill_majority:
             self._cluster.pass_time(PAUSE_MS)
 
     def frame(self) -> DemoDisplayFrame:
