@@ -1,7 +1,7 @@
 """The table that maps Redis error replies to messages for administrators.
 
 The first matching rule wins. Patterns match anywhere in the reply, because Redis up to 6.2 wraps script
-errors and wording varies between versions. Templates can use the server's `{name}`, `{place}` (address)
+errors and wording varies between versions. Templates can use the server's `{place}` (address)
 and `{user}`, our `{cluster}`, the pattern's groups, and `{COMMAND}` in upper case. `{at}` is " at {place}",
 unless the name already has the address.
 
@@ -10,8 +10,7 @@ accepts, the user name is the password.
 """
 
 from enum import StrEnum
-
-from leader.base.immutable import immutable
+from typing import NamedTuple
 
 MINIMAL_ACL = (
     "resetkeys ~leader:{cluster}:* resetchannels &leader:{cluster}:* -@all +evalsha +script|load "
@@ -61,236 +60,194 @@ class RedisFailureKind(StrEnum):
     TIMEOUT = "timeout"
 
 
-@immutable
-class RedisErrorMessageRule:
-    """A rule that maps Redis errors matching `pattern` to a failure category and a user-facing message.
-
-    The message may put a group of the pattern into a recommended command, so a group matches only a name.
-    """
+class FailureTemplate(NamedTuple):
+    """The wording of a failure. Its message is "Redis server NAME", the predicate, "; " and the advice."""
 
     kind: RedisFailureKind
-    pattern: str
-    template: str
+    predicate: str
+    advice: str
 
 
-_NOT_ALLOWED = "Redis server {name} does not let user {user} "
-_GRANT = "; allow it there: ACL SETUSER {user} "
-_A_CLUSTER = (
-    "Redis server {name} is a node of a Redis Cluster, which can lose writes in a "
-    "failover, so it cannot vote; "
-    "list an independent server instead"
+def _denied(action: str, acl_rules: str) -> FailureTemplate:
+    advice = "allow it there: ACL SETUSER {user} " + acl_rules
+    return FailureTemplate(RedisFailureKind.NO_PERMISSION, " does not let user {user} " + action, advice)
+
+
+_A_CLUSTER = FailureTemplate(
+    RedisFailureKind.CLUSTER,
+    " is a node of a Redis Cluster, which can lose writes in a failover, so it cannot vote",
+    "list an independent server instead",
 )
-_A_REPLICA = (
-    "Redis server {name} is a replica, so it cannot vote; unless a failover is in progress, "
-    "list an independent primary instead"
+_A_REPLICA = FailureTemplate(
+    RedisFailureKind.REPLICA,
+    " is a replica, so it cannot vote",
+    "unless a failover is in progress, list an independent primary instead",
 )
-_A_SENTINEL = (
-    "Redis server {name} is a Sentinel, which stores no data, so it cannot vote; list a plain server instead"
+_A_SENTINEL = FailureTemplate(
+    RedisFailureKind.SENTINEL,
+    " is a Sentinel, which stores no data, so it cannot vote",
+    "list a plain server instead",
 )
-_OTHER_PROVIDER = "; list a plain Redis or Valkey server, or one of another provider"
+_OTHER_PROVIDER = "list a plain Redis or Valkey server, or one of another provider"
 
 SENTINEL_ERROR = "LEADERSENTINEL"
 """The client raises this itself. A Sentinel runs no scripts, and would only report an unknown command."""
 
-ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
-    RedisErrorMessageRule(RedisFailureKind.SENTINEL, SENTINEL_ERROR, _A_SENTINEL),
-    RedisErrorMessageRule(
+ERROR_REPLY_RULES = {
+    SENTINEL_ERROR: _A_SENTINEL,
+    r"LEADERINFO (?P<field>\w+)": FailureTemplate(
         RedisFailureKind.INCOMPLETE_INFO,
-        r"LEADERINFO (?P<field>\w+)",
-        "Redis server {name} reports no {field} in INFO, which each vote must check, so it cannot vote"
-        + _OTHER_PROVIDER,
+        " reports no {field} in INFO, which each vote must check, so it cannot vote",
+        _OTHER_PROVIDER,
     ),
-    RedisErrorMessageRule(
+    r"LEADERKEY wrongtype (?P<key>[\w.:-]+)": FailureTemplate(
         RedisFailureKind.KEY,
-        r"LEADERKEY wrongtype (?P<key>[\w.:-]+)",
-        "Redis server {name} has another program's data under the key {key}; move that program elsewhere, "
-        "then remove it with: DEL {key}",
+        " has another program's data under the key {key}",
+        "move that program elsewhere, then remove it with: DEL {key}",
     ),
-    RedisErrorMessageRule(
+    r"LEADERKEY unreadable (?P<key>[\w.:-]+)": FailureTemplate(
         RedisFailureKind.KEY,
-        r"LEADERKEY unreadable (?P<key>[\w.:-]+)",
-        "Redis server {name} has data under the key {key} that leader did not write; "
+        " has data under the key {key} that leader did not write",
         "find out which program did, then remove it with: DEL {key}",
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.KEY,
-        r"LEADERKEY newer (?P<key>[\w.:-]+)",
-        "Redis server {name} has a record from a newer version of leader under {key}; upgrade this node",
+    r"LEADERKEY newer (?P<key>[\w.:-]+)": FailureTemplate(
+        RedisFailureKind.KEY, " has a record from a newer version of leader under {key}", "upgrade this node"
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.NO_PERMISSION,
-        r"LEADERCOMMAND (?P<command>\w+) .*(?:can't run this command|no permissions to run)",
-        _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
+    r"LEADERCOMMAND (?P<command>\w+) .*(?:can't run this command|no permissions to run)": _denied(
+        "run {COMMAND}", "+{command}"
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.NO_PERMISSION,
-        r"no permissions to run the '(?P<command>[\w|-]+)' command",
-        _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
+    r"no permissions to run the '(?P<command>[\w|-]+)' command": _denied("run {COMMAND}", "+{command}"),
+    r"can't run this command or subcommand": _denied("run a command of the script", MINIMAL_ACL),
+    r"(?i)(?:can't publish to|permissions to access).* channel": _denied(
+        "use the channel for notices", "&leader:{cluster}:*"
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.NO_PERMISSION,
-        r"can't run this command or subcommand",
-        _NOT_ALLOWED + "run a command of the script" + _GRANT + MINIMAL_ACL,
+    r"(?i)(?:can't access at least one of the keys|permissions to access.* key)": _denied(
+        "use leader's keys", "~leader:{cluster}:*"
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.NO_PERMISSION,
-        r"(?i)(?:can't publish to|permissions to access).* channel",
-        _NOT_ALLOWED + "use the channel for notices" + _GRANT + "&leader:{cluster}:*",
-    ),
-    RedisErrorMessageRule(
-        RedisFailureKind.NO_PERMISSION,
-        r"(?i)(?:can't access at least one of the keys|permissions to access.* key)",
-        _NOT_ALLOWED + "use leader's keys" + _GRANT + "~leader:{cluster}:*",
-    ),
-    RedisErrorMessageRule(
-        RedisFailureKind.NO_PERMISSION,
-        r"NOPERM|ACL failure",
-        _NOT_ALLOWED + "run all commands that an agent needs" + _GRANT + MINIMAL_ACL,
-    ),
-    RedisErrorMessageRule(
+    r"NOPERM|ACL failure": _denied("run all commands that an agent needs", MINIMAL_ACL),
+    r"DENIED|protected mode": FailureTemplate(
         RedisFailureKind.PROTECTED,
-        r"DENIED|protected mode",
-        "Redis server {name} is in protected mode, so it serves its own machine only; set a password there "
-        "(requirepass) and here (password_file), or protected-mode no there in a network that you trust",
+        " is in protected mode, so it serves its own machine only",
+        "set a password there (requirepass) and here (password_file), or protected-mode no there in a "
+        "network that you trust",
     ),
-    RedisErrorMessageRule(
+    r"without any password configured|no password is set": FailureTemplate(
         RedisFailureKind.NO_PASSWORD_SET,
-        r"without any password configured|no password is set",
-        "Redis server {name} has no password, but this node sends one; set requirepass there, "
-        "or remove password_file and the password in the URL here",
+        " has no password, but this node sends one",
+        "set requirepass there, or remove password_file and the password in the URL here",
     ),
-    RedisErrorMessageRule(
+    r"WRONGPASS|(?i:invalid password|invalid username)": FailureTemplate(
         RedisFailureKind.WRONG_PASSWORD,
-        r"WRONGPASS|(?i:invalid password|invalid username)",
-        "Redis server {name} refuses the password or the user name, or has disabled that user; "
-        "correct username and password_file under [quorum], or the URL, where a colon must precede "
-        "the password, as in redis://:PASSWORD@HOST",
+        " refuses the password or the user name, or has disabled that user",
+        "correct username and password_file under [quorum], or the URL, where a colon must precede the "
+        "password, as in redis://:PASSWORD@HOST",
     ),
-    RedisErrorMessageRule(
+    r"NOAUTH|(?i:authentication required)": FailureTemplate(
         RedisFailureKind.NOT_AUTHENTICATED,
-        r"NOAUTH|(?i:authentication required)",
-        "Redis server {name} requires a password; "
+        " requires a password",
         "set password_file (and username, with an ACL user) under [quorum]",
     ),
-    RedisErrorMessageRule(
+    r"MASTERDOWN": FailureTemplate(
         RedisFailureKind.REPLICA,
-        r"MASTERDOWN",
-        "Redis server {name} is a replica that has lost its primary, so it cannot vote; "
+        " is a replica that has lost its primary, so it cannot vote",
         "unless a failover is in progress, list an independent primary instead",
     ),
-    RedisErrorMessageRule(RedisFailureKind.REPLICA, r"READONLY", _A_REPLICA),
-    RedisErrorMessageRule(
+    r"READONLY": _A_REPLICA,
+    r"LOADING": FailureTemplate(
         RedisFailureKind.LOADING,
-        r"LOADING",
-        "Redis server {name} is still loading its data from disk; wait until it has, or empty it: "
-        "a server needs no data to vote",
+        " is still loading its data from disk",
+        "wait until it has, or empty it: a server needs no data to vote",
     ),
-    RedisErrorMessageRule(
+    r"\bBUSY\b.*[Yy]ou can only call (?P<ends>[A-Z][A-Z ]*[A-Z](?: or [A-Z][A-Z ]*[A-Z])*)": FailureTemplate(
         RedisFailureKind.BUSY,
-        r"\bBUSY\b.*[Yy]ou can only call (?P<ends>[A-Z][A-Z ]*[A-Z](?: or [A-Z][A-Z ]*[A-Z])*)",
-        "Redis server {name} is blocked by a script or function that runs for too long; end it there, "
-        "as the server says, with {ends}",
+        " is blocked by a script or function that runs for too long",
+        "end it there, as the server says, with {ends}",
     ),
-    RedisErrorMessageRule(
+    r"\bBUSY\b": FailureTemplate(
         RedisFailureKind.BUSY,
-        r"\bBUSY\b",
-        "Redis server {name} is blocked by a script that runs for too long; end it there with SCRIPT KILL",
+        " is blocked by a script that runs for too long",
+        "end it there with SCRIPT KILL",
     ),
-    RedisErrorMessageRule(
+    r"\bOOM\b|(?i:out of memory)": FailureTemplate(
         RedisFailureKind.OUT_OF_MEMORY,
-        r"\bOOM\b|(?i:out of memory)",
-        "Redis server {name} is full and refuses writes; raise maxmemory there, or move other data elsewhere",
+        " is full and refuses writes",
+        "raise maxmemory there, or move other data elsewhere",
     ),
-    RedisErrorMessageRule(
+    r"MISCONF.* AOF": FailureTemplate(
         RedisFailureKind.CANNOT_SAVE,
-        r"MISCONF.* AOF",
-        "Redis server {name} refuses writes because it cannot write its append-only file; free space there, "
-        "or CONFIG SET appendonly no (and CONFIG REWRITE): leases do not need its disk",
+        " refuses writes because it cannot write its append-only file",
+        "free space there, or CONFIG SET appendonly no (and CONFIG REWRITE): leases do not need its disk",
     ),
-    RedisErrorMessageRule(
+    r"MISCONF": FailureTemplate(
         RedisFailureKind.CANNOT_SAVE,
-        r"MISCONF",
-        "Redis server {name} refuses writes because it cannot save to its disk; free space there, "
-        "or set stop-writes-on-bgsave-error no: leases do not need its disk",
+        " refuses writes because it cannot save to its disk",
+        "free space there, or set stop-writes-on-bgsave-error no: leases do not need its disk",
     ),
-    RedisErrorMessageRule(
+    r"NOREPLICAS": FailureTemplate(
         RedisFailureKind.TOO_FEW_REPLICAS,
-        r"NOREPLICAS",
-        "Redis server {name} refuses writes for lack of replicas; set min-replicas-to-write 0 there: "
-        "leases do not need replicas",
+        " refuses writes for lack of replicas",
+        "set min-replicas-to-write 0 there: leases do not need replicas",
     ),
-    RedisErrorMessageRule(
+    r"(?i)write commands not allowed after non deterministic commands": FailureTemplate(
         RedisFailureKind.SCRIPT_WRITES,
-        r"(?i)write commands not allowed after non deterministic commands",
-        "Redis server {name} does not let scripts write after calling TIME; "
+        " does not let scripts write after calling TIME",
         "CONFIG SET lua-replicate-commands yes there (and CONFIG REWRITE)",
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.CLUSTER,
-        r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot|in cluster mode)",
-        _A_CLUSTER,
-    ),
-    RedisErrorMessageRule(
+    r"CLUSTERDOWN|\bMOVED\b|CROSSSLOT|\bASK\b|TRYAGAIN|(?i:same slot|in cluster mode)": _A_CLUSTER,
+    r"NOSCRIPT|No matching script": FailureTemplate(
         RedisFailureKind.SCRIPT_FORGOTTEN,
-        r"NOSCRIPT|No matching script",
-        "Redis server {name} forgets scripts as soon as they are loaded; list a plain server, "
-        "not a proxy that spreads commands over several",
+        " forgets scripts as soon as they are loaded",
+        "list a plain server, not a proxy that spreads commands over several",
     ),
-    RedisErrorMessageRule(
+    r"WRONGTYPE": FailureTemplate(
         RedisFailureKind.KEY,
-        r"WRONGTYPE",
-        "Redis server {name} has another program's data under one of the keys leader:{cluster}:*; "
+        " has another program's data under one of the keys leader:{cluster}:*",
         "find it with: redis-cli --scan --pattern 'leader:{cluster}:*', then remove it with DEL",
     ),
-    RedisErrorMessageRule(
+    r"max number of clients": FailureTemplate(
         RedisFailureKind.TOO_MANY_CLIENTS,
-        r"max number of clients",
-        "Redis server {name} has reached its client limit; raise maxclients there, or close idle clients",
+        " has reached its client limit",
+        "raise maxclients there, or close idle clients",
     ),
-    RedisErrorMessageRule(
+    r"LEADERCOMMAND (?P<command>\w+) .*"
+    r"(?i:unknown|unsupported|not (?:allowed|available|supported))": FailureTemplate(
         RedisFailureKind.UNKNOWN_COMMAND,
-        r"LEADERCOMMAND (?P<command>\w+) .*(?i:unknown|unsupported|not (?:allowed|available|supported))",
-        "Redis server {name} does not let scripts call {COMMAND}, which each vote needs, so it cannot vote"
-        + _OTHER_PROVIDER,
+        " does not let scripts call {COMMAND}, which each vote needs, so it cannot vote",
+        _OTHER_PROVIDER,
     ),
-    RedisErrorMessageRule(
+    r"(?i:unknown command)\W+(?P<command>[\w|]+)": FailureTemplate(
         RedisFailureKind.UNKNOWN_COMMAND,
-        r"(?i:unknown command)\W+(?P<command>[\w|]+)",
-        "Redis server {name} does not know the command {COMMAND}, so it cannot vote: it "
-        "is a Sentinel, a proxy, "
-        "or renames commands; list a plain server",
+        " does not know the command {COMMAND}, so it cannot vote: it is a Sentinel, a proxy, or renames "
+        "commands",
+        "list a plain server",
     ),
-    RedisErrorMessageRule(
-        RedisFailureKind.UNKNOWN_COMMAND,
-        r"(?i:unknown (?:Redis |Valkey )?command|command is not allowed from script)",
-        "Redis server {name} blocks commands that leader's scripts need; list a plain server",
+    r"(?i:unknown (?:Redis |Valkey )?command|command is not allowed from script)": FailureTemplate(
+        RedisFailureKind.UNKNOWN_COMMAND, " blocks commands that leader's scripts need", "list a plain server"
     ),
-    RedisErrorMessageRule(
+    r"(?i:DB index|invalid database)": FailureTemplate(
         RedisFailureKind.DATABASE,
-        r"(?i:DB index|invalid database)",
-        "Redis server {name} has no such database; correct the number at the end of its URL, "
-        "or raise databases there",
+        " has no such database",
+        "correct the number at the end of its URL, or raise databases there",
     ),
+}
+"""By pattern. A message may put a group into a recommended command, so a group matches only a name."""
+
+UNEXPECTED = FailureTemplate(
+    RedisFailureKind.UNEXPECTED, " answered with an unexpected error ({text})", "see its log and its version"
 )
 
-UNEXPECTED = "Redis server {name} answered with an unexpected error ({text}); see its log and its version"
-
 ELIGIBILITIES = {
-    "replica": (RedisFailureKind.REPLICA, _A_REPLICA),
-    "cluster": (RedisFailureKind.CLUSTER, _A_CLUSTER),
-    "sentinel": (RedisFailureKind.SENTINEL, _A_SENTINEL),
-    "evicts": (
+    "replica": _A_REPLICA,
+    "cluster": _A_CLUSTER,
+    "sentinel": _A_SENTINEL,
+    "evicts": FailureTemplate(
         RedisFailureKind.EVICTS,
-        (
-            "Redis server {name} may evict leases (maxmemory-policy {detail}), so it cannot vote; "
-            "set maxmemory-policy noeviction or a volatile one there"
-        ),
+        " may evict leases (maxmemory-policy {detail}), so it cannot vote",
+        "set maxmemory-policy noeviction or a volatile one there",
     ),
-    "mode": (
+    "mode": FailureTemplate(
         RedisFailureKind.UNEXPECTED,
-        (
-            "Redis server {name} runs in a mode that leader does not know ({detail}), so it cannot vote; "
-            "list a plain server"
-        ),
+        " runs in a mode that leader does not know ({detail}), so it cannot vote",
+        "list a plain server",
     ),
 }

@@ -202,7 +202,7 @@ def test_timeout_in_each_phase_is_explained_with_its_duration(phase: str) -> Non
 def test_every_error_reply_rule_is_reachable() -> None:
     """No pattern is shadowed by earlier ones: each kind occurs among the sample errors."""
     reached = {row[0] for row in RECORDED_ERRORS} | set(HANDWRITTEN_ERRORS)
-    assert {row.kind for row in ERROR_REPLY_RULES} <= reached
+    assert {row.kind for row in ERROR_REPLY_RULES.values()} <= reached
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES
 from leader.redis_client.failures import RedisErrorContext, explain_failure
 from tests.unit.python_errors import PYTHON_TEXT
 
@@ -53,9 +52,3 @@ def test_failed_lookup_and_socket_have_the_systems_text(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as client, pytest.raises(OSError, match="too long") as connect:
         client.connect(str(tmp_path / ("x" * 200)))
     assert not PYTHON_TEXT.search(explain_failure(CONTEXT, connect.value).message)
-
-
-def test_every_template_begins_with_its_server() -> None:
-    """That subject is replaced if the server's node is known."""
-    templates = [rule.template for rule in ERROR_REPLY_RULES] + [each for _, each in ELIGIBILITIES.values()]
-    assert all(template.startswith("Redis server {name}") for template in templates)
