@@ -30,8 +30,8 @@ def majority_remedy(state: ClusterState) -> str:
             return fault.advice if is_common else Sentence(t"for {hosts.title(name)}: {fault.advice}")
     if not faults:
         return ""
+    # Only a refused connection shows that a server is stopped. Silence may also be a broken network.
     start = hosts.start_advice(*faults) if all(fault.is_stopped for fault in faults.values()) else ""
-    # This node cannot tell a dead machine from a broken network, so the other advice fits both.
     return start or "restore access to " + hosts.title(*faults)
 
 
@@ -44,6 +44,7 @@ def _fault_of(state: ClusterState, server: RedisServerView) -> ServerFault:
 
 
 def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
+    """Describe a server without a vote, together with the nodes that went silent at the same time."""
     fault, nodes = _fault_of(state, server), state.nodes_lost_with(server)
     if not nodes:
         return Problem(ProblemKind.SERVER_DOWN, fault.fault, advice=fault.advice, subject=server.name)
@@ -51,7 +52,9 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
     text, remedy = Sentence(t"{nodes_are(nodes)} down, and {fault.fault}"), fault.advice
     if fault.is_down and nodes == [host]:
         text = Sentence(t"{host:node} and its Redis server are down")
-    # The advice about the server would not help a machine that is down.
+    # Silence suggests a dead machine, for which the advice about the server would not help. A refused
+    # connection shows that the machine runs, so both of its units were stopped. Otherwise the nodes have
+    # failed on machines of their own.
     if fault.is_silent and (host is None or host in nodes):
         remedy = Sentence(t"start the machine {host or nodes[0]:node}, or check its network")
     elif fault.is_stopped and host in nodes and state.server_hosts.launcher is ServerLauncher.SYSTEMD:
