@@ -4,15 +4,16 @@ The page only reads the run log: it merges the queued rows in memory, where `/v1
 summary of the day is computed on demand, at most once a minute.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import partial
 
 from leader.agent.supervisor import SupervisedFeature
 from leader.base.sanitize import is_valid_name
 from leader.base.steps import Steps
+from leader.display.screen_data import CLUSTER_SECTIONS, JOB_SECTIONS, ScreenData
 from leader.display.web.assets import POLICY
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from leader.http_server.http import HttpRequest, HttpResponse, error_response, respond_in_slices
 from leader.http_server.router import FeatureRoutes
@@ -27,11 +28,11 @@ RUN_LOG_TIMEOUT_S = 2
 
 def register_page_route(
     routes: FeatureRoutes,
-    read_data: Callable[[str], Steps[WebPageData]],
+    read_data: Callable[[Collection[str], str], Steps[ScreenData]],
     run_log: SupervisedFeature[RunLogService],
     job_names: Callable[[], JobNames],
 ) -> None:
-    """Register the page. `read_data` collects the data for the named job, or for the overview if it is ""."""
+    """Register the page. `read_data` collects the given sections for the named job, or for all jobs."""
 
     async def produce(request: HttpRequest, query: WebPageQuery) -> HttpResponse:
         # The log comes first, because the leadership must be read in the last step (rule R6).
@@ -45,7 +46,8 @@ def register_page_route(
             trends = await run_log.call_async(lambda log: log.trends(job), trends)
 
         def render() -> Steps[HttpResponse]:
-            data = replace((yield from read_data(job)), day=day, runs=runs, trends=trends.trends)
+            sections = (*JOB_SECTIONS, "history", "run_notes") if job else (*JOB_SECTIONS, *CLUSTER_SECTIONS)
+            data = replace((yield from read_data(sections, job)), day=day, runs=runs, trends=trends.trends)
             body = write_page(data, query).encode()
             status = 404 if query.job and not data.jobs.jobs else 200
             return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")

@@ -1,15 +1,13 @@
-"""The decoding of the reports on services, from a registry entry, a local client or `/v1/services`."""
+"""The decoding of the reports on services, from a registry entry or a local client."""
 
-from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 import msgspec
 
 from leader.base.sanitize import printable
 from leader.base.validators import require_int, require_names, require_timestamp_ms
-from leader.model.services import MAX_SERVICES, ServiceReport, ServiceStatus
+from leader.model.services import MAX_SERVICES, ServiceReport
 
 MAX_EXIT_CODE = 255
 MAX_LEFTOVER_CHARS = 30
@@ -34,9 +32,3 @@ def decode_service_reports(values: object) -> tuple[ServiceReport, ...] | None:
         with suppress(ValueError):  # a newer release may have other states
             reports.append(decode_service_report(value))
     return tuple(reports)
-
-
-def decode_service_status(values: Mapping[str, Any]) -> ServiceStatus:
-    """Decode an item of `/v1/services`; raise KeyError, TypeError or ValueError."""
-    nodes = {str(node): decode_service_report(report) for node, report in dict(values["nodes"]).items()}
-    return msgspec.convert({**values, "nodes": nodes}, ServiceStatus)

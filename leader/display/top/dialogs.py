@@ -11,6 +11,7 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
+from leader.display.screen_data import ScreenData
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.formatting import election_suffix
@@ -58,11 +59,11 @@ def job_prompt(job: JobStatusPresenter, action: str) -> str:
     return printable(prompts[action])
 
 
-def safeguard_details(report: SafeguardReport | None) -> RenderableType:
+def safeguard_details(data: ScreenData | None) -> RenderableType:
     """Return the table of the safeguards."""
-    if report is None:
+    if data is None or data.safeguards is None:
         return Text("the agent does not report its safeguards: see leader doctor")
-    return TerminalReportRenderer([safeguard_table(report, ShortNames())])
+    return TerminalReportRenderer([safeguard_table(data.safeguards, ShortNames())])
 
 
 HELP = f"""\

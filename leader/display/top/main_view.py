@@ -12,6 +12,7 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.job_list import ENDED_NOTE, JobStatusPresenter
 from leader.display.local_time import local_time
+from leader.display.short_names import ShortNames
 from leader.display.table import StyledText, TableColumn
 from leader.display.top import key_hints
 from leader.display.top.cluster_panels import cluster_panels
@@ -102,29 +103,26 @@ class MainView(Vertical):
         state = self._state
         update_if_changed(self._notification, Text(status_line, "bold"))
         self._notification.display = bool(status_line)
-        view, verdict, jobs = state.status_at(now), state.verdict, state.listed_jobs()
+        view, verdict, jobs = state.status_at(now), state.data, state.listed_jobs()
         if view is None or verdict is None:
             return
         layout = self._arrangement = self._arrangement.updated(self.app.size, view, len(jobs))
         has_panels, dimmed = layout.has_panels and self.pane == OVERVIEW, not state.is_online
         self.rows_pane = ELECTIONS if self.pane == OVERVIEW and not jobs else self.pane
-        history = state.history_at(now if state.is_online else state.status_ns)
         offline_message = status_line if dimmed else ""
-        data = DashboardHeaderData(
-            view, history, verdict, wall_ms, offline_message, state.safeguards, state.services, jobs
-        )
+        data = DashboardHeaderData(view, state.leaderships_at(now), verdict, wall_ms, offline_message, jobs)
         header = render_header(data, layout, has_panels=has_panels)
         other_rows = len(header) + -(-len(status_line) // layout.width)
         rows = PanelRows()
         if has_panels:
-            newest_ms = next((event.at_ms for event in state.events.cluster_events(view, state.names)), 0)
+            newest_ms = next((event.at_ms for event in state.events.cluster_events(view, verdict.names)), 0)
             lines = layout.job_count or len(view.elections)
             rows = layout.overview_rows(other_rows, lines, wall_ms - newest_ms)
         elif self.pane == JOBS:
             rows = layout.enlarged_jobs_rows(other_rows)
         self._header.show(header, dimmed=dimmed)
         self._panels.show(self._upper_lines(data, rows) if has_panels else [], dimmed=dimmed)
-        self._draw_tables(view, wall_ms)
+        self._draw_tables(view, verdict.names, wall_ms)
         self.shows_runs = bool(rows.job)
         self._lower_panels.show(self._lower_lines(data, rows) if rows.job else [], dimmed=dimmed)
         self._draw_key_hints(view, self.selected_job())
@@ -134,7 +132,7 @@ class MainView(Vertical):
         layout, view = self._arrangement, data.agent
         now_ms = data.verdict.report.now_ms if data.offline_message else data.wall_ms
         return [
-            *election_panel(view, data.history.leaderships, now_ms, layout.width),
+            *election_panel(view, data.leaderships, now_ms, layout.width),
             *self._cluster_lines.get((self._state.view, layout), lambda: cluster_panels(view, layout)),
             *(self._events(data, (layout.width, rows.events_above)) if rows.events_above else ()),
         ]
@@ -154,24 +152,24 @@ class MainView(Vertical):
 
     def _events(self, data: DashboardHeaderData, size: tuple[int, int]) -> list[ScreenLine]:
         log = self._state.events
-        events = log.cluster_events(data.agent, self._state.names)
+        events = log.cluster_events(data.agent, data.verdict.names)
         return self._event_lines.get(
             (events, size, _day(data.wall_ms)),
             lambda: event_panel(events, log.outages.started_ms, data.wall_ms, size),
         )
 
-    def _draw_tables(self, view: ClusterStatusView, wall_ms: int) -> None:
+    def _draw_tables(self, view: ClusterStatusView, names: ShortNames, wall_ms: int) -> None:
         """Draw the pane's table. A small overview without jobs has the nodes below it."""
         state, pane, order, jobs = self._state, PANES[self.rows_pane], self.order, self._state.listed_jobs()
         events = []
         if self.pane == EVENTS:
             events = state.events.all_events(
-                view, state.names, {it.status.job: it.displayed_name for it in jobs.values()}
+                view, names, {it.status.job: it.displayed_name for it in jobs.values()}
             )
-        data = DashboardPaneData(view, state.names, events, jobs, wall_ms)
+        data = DashboardPaneData(view, names, events, jobs, wall_ms)
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
-        inputs = self.rows_pane, jobs, state.names
+        inputs = self.rows_pane, jobs, names
         columns = list(self._columns.get(inputs, lambda: sized_columns(pane, data)))
         if order.column is not None:  # this column is never dropped
             title = columns[order.column].title + ("v" if order.is_reversed else "^")

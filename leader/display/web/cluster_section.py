@@ -9,11 +9,11 @@ from leader.display.formatting import cell, format_age, short_version
 from leader.display.history import incident_table, leadership_table
 from leader.display.nodes import describe_nodes, most_relevant, unlisted_stopped_count
 from leader.display.safeguards import safeguard_table
+from leader.display.screen_data import ScreenData
 from leader.display.short_names import ShortNames
 from leader.display.status import cluster_notes, election_table, headline, instance_table, vitals_cells
 from leader.display.table import TableColumn, TableData
 from leader.display.web.markup import Html, element, styled, table_section
-from leader.display.web.model import WebPageData
 from leader.problems.safeguards import SafeguardReport, SafeguardState
 
 MAX_NODE_ROWS = 20
@@ -21,7 +21,7 @@ MAX_HISTORY_ROWS = 20
 """The limit on leaderships and on incidents, equal to the default of `leader history`."""
 
 
-def cluster_section(data: WebPageData) -> Iterator[Html]:
+def cluster_section(data: ScreenData) -> Iterator[Html]:
     """Render the safeguards and the tables of the cluster."""
     view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
     if data.safeguards:

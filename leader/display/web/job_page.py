@@ -7,21 +7,22 @@ from leader.display.job_list import summarize_jobs
 from leader.display.job_trend import displayed_days
 from leader.display.jobs import crontab_line_details, job_state_lines
 from leader.display.logged_runs import job_listing_note, logged_run_table, runs_of_job
+from leader.display.screen_data import ScreenData
 from leader.display.web.chart import duration_chart
 from leader.display.web.markup import Html, element, remedy, styled, table_section, unbroken_words
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.model import WebPageQuery
 from leader.display.web.trend_chart import trend_chart
 from leader.model.run_log import RunListing
 
 
-def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+def job_page(data: ScreenData, query: WebPageQuery) -> Iterator[Html]:
     """Render the job that the query names, once for each election that has it."""
     yield element("nav", element("a", "← All jobs and problems", href=WebPageQuery(every=query.every).url))
     if not data.jobs.jobs:
         # The name may be one that several jobs would share, such as `python`.
         search = element("a", "Search for it", href=WebPageQuery(search=query.job, every=query.every).url)
         yield element("p", f"This node knows no job “{printable(query.job)}”. ", search)
-    problems = data.problems.problems
+    problems = data.report.problems
     inputs = data.jobs, problems, data.scanned_leaders, data.annotations, data.names
     for job in summarize_jobs(*inputs, is_one_name=True):
         status = job.status

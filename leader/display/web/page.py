@@ -8,34 +8,34 @@ from leader.base.sentence import Mention, Part, Sentence, parts_of
 from leader.display.formatting import NOTE_STYLE, cell
 from leader.display.jobs import cluster_warnings
 from leader.display.local_time import local_time
+from leader.display.screen_data import ScreenData
 from leader.display.verdict import SEVERITY_COLOURS, VerdictMessage, verdict_messages
 from leader.display.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.display.web.cluster_tiles import cluster_tiles
 from leader.display.web.job_page import job_page
 from leader.display.web.markup import Html, element, join, remedy, start_tag, styled, unbroken_words
-from leader.display.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
+from leader.display.web.model import DEFAULT_REFRESH_S, WebPageQuery
 from leader.display.web.overview import overview, search_form
 from leader.problems.model import Problem
 from leader.problems.verdict import Verdict
 
 
-def write_page(data: WebPageData, query: WebPageQuery) -> str:
+def write_page(data: ScreenData, query: WebPageQuery) -> str:
     """Render the complete HTML page."""
-    verdict = data.verdict
-    title = f"{verdict.severity.name} - leader: {data.view.cluster}" + (
+    title = f"{data.severity.name} - leader: {data.view.cluster}" + (
         f", job {data.annotations.shown_name(query.job)}" if query.job else ""
     )
     warnings = cluster_warnings(data.jobs, (), data.names)
     header = element(
         "header",
-        styled("h1", cell(verdict.headline)),
+        styled("h1", cell(data.headline)),
         cluster_tiles(data.view, data.history),
         *(_problem(message, data, query) for message in _messages(data, query)),
         *(styled("p", warning) for warning in warnings),
-        styled("p", cell(verdict.reminders, NOTE_STYLE)) if verdict.reminders else "",
+        styled("p", cell(data.reminders, NOTE_STYLE)) if data.reminders else "",
         _refresh_line(data, query),
         id="summary",
-        class_=SEVERITY_COLOURS[verdict.severity],
+        class_=SEVERITY_COLOURS[data.severity],
     )
     body = element(
         "body",
@@ -52,16 +52,16 @@ def write_page(data: WebPageData, query: WebPageQuery) -> str:
     )
 
 
-def _messages(data: WebPageData, query: WebPageQuery) -> list[VerdictMessage]:
+def _messages(data: ScreenData, query: WebPageQuery) -> list[VerdictMessage]:
     """Return the problems for the top box. A job's page has only those that can explain any job's state."""
     if not query.job:
-        return verdict_messages(data.verdict)
-    of_cluster = tuple(problem for problem in data.problems.problems if not problem.job)
-    messages = verdict_messages(Verdict(data.view, replace(data.problems, problems=of_cluster)))
+        return verdict_messages(data)
+    of_cluster = tuple(problem for problem in data.report.problems if not problem.job)
+    messages = verdict_messages(Verdict(data.view, replace(data.report, problems=of_cluster)))
     return [each for each in messages if each.problem and each.problem.properties.is_in_job_list]
 
 
-def _problem(message: VerdictMessage, data: WebPageData, query: WebPageQuery) -> Html:
+def _problem(message: VerdictMessage, data: ScreenData, query: WebPageQuery) -> Html:
     """Describe a problem and its remedy, in a box of its severity's colour."""
     if message.problem is None:
         return element("p", message.text, class_="more dim")
@@ -75,7 +75,7 @@ def _problem(message: VerdictMessage, data: WebPageData, query: WebPageQuery) ->
     )
 
 
-def _with_links(problem: Problem, text: str, data: WebPageData, query: WebPageQuery) -> str:
+def _with_links(problem: Problem, text: str, data: ScreenData, query: WebPageQuery) -> str:
     """Link a problem to its jobs: where its sentence names them, or else after it."""
     jobs = {Mention("job", data.annotations.shown_name(job)): job for job in _affected_jobs(problem, data)}
 
@@ -106,9 +106,9 @@ def _head(title: str, query: WebPageQuery) -> Iterator[Html]:
         yield element("noscript", start_tag("meta", http_equiv="refresh", content=query.every))
 
 
-def _refresh_line(data: WebPageData, query: WebPageQuery) -> Html:
+def _refresh_line(data: ScreenData, query: WebPageQuery) -> Html:
     """Return the time of the data, with a link that turns refreshing off or on."""
-    origin = cell(f"as of {local_time(data.problems.now_ms)} on {data.names.node(data.view.node)}").text
+    origin = cell(f"as of {local_time(data.report.now_ms)} on {data.names.node(data.view.node)}").text
     label, every = ("stop refreshing", 0) if query.every else ("refresh automatically", DEFAULT_REFRESH_S)
     return element(
         "p",

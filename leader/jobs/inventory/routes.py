@@ -1,11 +1,11 @@
-"""The inventory's routes: each node's cron status and lines, and the leaders whose lines are all known."""
+"""The route of each node's cron status and lines, and the leaders whose lines are all known."""
 
 from collections.abc import Callable, Iterable, Mapping
 
 from leader.base import clock
 from leader.base.snapshot import ElectionView
 from leader.base.steps import Steps, collect
-from leader.http_server.http import HttpResponse, json_response, json_response_in_steps, sliced
+from leader.http_server.http import HttpResponse, json_response_in_steps, sliced
 from leader.http_server.router import FeatureRoutes
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.next_runs import NextRunCache
@@ -25,11 +25,6 @@ def register_inventory_routes(
         return (yield from json_response_in_steps(document))
 
     routes.get("/v1/inventory", lambda request: sliced(request, lambda: inventory(request.query)))
-
-
-def register_scanned_leader_route(routes: FeatureRoutes, leaders: Callable[[], Mapping[str, str]]) -> None:
-    """Register the route. `leaders` returns the current result of `scanned_leaders`."""
-    routes.get("/v1/scanned-leaders", lambda _request: json_response(200, {"leaders": leaders()}))
 
 
 def scanned_leaders(
