@@ -169,7 +169,7 @@ async def capture_top() -> str:
     """Run `leader top` against the default socket, and return its screen."""
     app = TopApp(DashboardSocketClient("/run/leader/leader.sock", 1.0), clock.now_ns)
     async with app.run_test(size=TOP_SIZE) as pilot:
-        await eventually(lambda: app.state.history.leaderships and app.state.safeguards)
+        await eventually(lambda: (data := app.state.data) and data.history.leaderships and data.safeguards)
         await pilot.pause()
         return without_font(app.export_screenshot(title="leader top"))
 

@@ -23,14 +23,14 @@ from functools import partial
 from pathlib import Path
 
 from leader.base.clock import now_ns
-from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.base.snapshot import ClusterStatusView
+from leader.display.screen_data import ScreenData
+from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.http_server.http import json_line
 from leader.membership.entry import NodeRegistryEntry, encode
 from leader.membership.registry import NodeRegistry
-from leader.model.job_status import JobStatusReport
 from leader.problems.model import ProblemReport
 from tests.benchmarks.goals import check_max, exit_code, record_value
 from tests.support.agents import short_directory
@@ -113,7 +113,7 @@ def measure_loop_blocking(view: ClusterStatusView, times: int) -> None:
 
     def render_page() -> str:
         known = replace(view, nodes=registry.views(now_ns()))
-        data = WebPageData(known, LeadershipHistoryView((), ()), JobStatusReport("", 0), ProblemReport("", 0))
+        data = ScreenData(known, ProblemReport("", 0))
         return write_page(data, WebPageQuery())
 
     case, took_ms = f"{SIZE}: nodes and the page on the agent's loop", median_ms(render_page, times)

@@ -29,6 +29,7 @@ from leader.base.clock import wall_ms
 from leader.base.durations import DAY_MS
 from leader.base.steps import run_at_once
 from leader.config.load import from_document
+from leader.display.screen_data import SECTIONS, screen_data_target
 from leader.election.shutdown import ShutdownPlan
 from leader.http_server.binding import bind_socket
 from leader.http_server.http import json_line
@@ -63,6 +64,7 @@ VARIANTS = (
     "/v1/safeguards?if-paused",
     "/v1/job-status?node-groups",
     "/v1/inventory?brief",
+    screen_data_target(SECTIONS),
 )
 LONGEST_RUN_LIST = "/v1/runs?limit=0"
 RUN_ID = f"{MANUAL_NONCE_PREFIX}1"

@@ -15,14 +15,15 @@ import pytest
 
 from leader.alerts.records import DECLARED_ALERT_SCHEMA, V4_ALERT_SCHEMA
 from leader.alerts.tables import alert_key
+from leader.base.documents import decode_document
 from leader.guards.service_lock import FLOCK_LAYOUT, ServiceLock
 from leader.jobs.inventory.cron_table_file import open_cron_table_file
 from leader.jobs.inventory.crontab_versions import CrontabVersions
 from leader.jobs.inventory.reload_tracker import CronReloadTracker, CronTableState
 from leader.jobs.service_failover.monitor import PIN_FILE_NAME, _decode_pins
 from leader.jobs.service_failover.registry import LocalServiceRegistry
-from leader.membership.service_fields import decode_service_status
 from leader.model.inventory import SHELL_OVERRIDDEN
+from leader.model.services import ServiceStatus
 from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA, RECORD_KEY
 from tests.e2e.released import RELEASES_WITH_RUN_LOG, RELEASES_WITH_SERVICES
 from tests.samples.deploy import OLD_CRONTAB
@@ -120,9 +121,9 @@ def test_service_reports_in_node_entries_decode_to_expected_values(
 
 
 def test_service_list_survives_decoding_and_matches_the_node_entries(deploy: str) -> None:
-    """During an upgrade, today's commands read it from a released agent."""
+    """The public document has the same reports as the registry."""
     (stored,) = read_json(deploy, "api.json")["/v1/services"]["services"]
-    status = decode_service_status(stored)
+    status = decode_document(ServiceStatus, stored)
     assert_same_json(asdict(status), stored)
     assert (status.name, status.leader, status.is_leader_reporting) == ("worker", "b", True)
     assert status.nodes == {node: read_node_entry(deploy, node).services[0] for node in "ab"}

@@ -8,9 +8,9 @@ from tests.virtual.agent_views import ONE_NODE
 TIMEOUT_MESSAGE = "did not answer in time"
 TARGETS = {
     "health": ["/v1/verdict"],
-    "status": ["/v1/verdict", "/v1/job-status", "/v1/scanned-leaders", "/v1/annotations", "/v1/safeguards"],
-    "status default": ["/v1/history"],
-    "jobs": ["/v1/verdict", "/v1/job-status", "/v1/scanned-leaders", "/v1/annotations"],
+    "status": ["/v1/verdict"],
+    "status default": ["/v1/verdict"],
+    "jobs": ["/v1/verdict", "/v1/job-status"],
 }
 
 

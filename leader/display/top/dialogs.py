@@ -11,17 +11,17 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from leader.display.screen_data import ScreenData
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.formatting import election_suffix
 from leader.display.job_list import RUN_MARKS_LEGEND, JobStatusPresenter
 from leader.display.safeguards import safeguard_table
+from leader.display.screen_data import ScreenData
 from leader.display.short_names import ShortNames
 from leader.display.terminal import TerminalReportRenderer
 from leader.display.top import key_hints
 from leader.display.top.widgets import update_if_changed
-from leader.problems.safeguards import Safeguard, SafeguardReport
+from leader.problems.safeguards import Safeguard
 
 
 def own_name(view: ClusterStatusView) -> str:

@@ -89,7 +89,7 @@ def _with_links(problem: Problem, text: str, data: ScreenData, query: WebPageQue
     return join(map(words, [*parts_of(text), *(*(" → ", job) for job in appended)]))
 
 
-def _affected_jobs(problem: Problem, data: WebPageData) -> Sequence[str]:
+def _affected_jobs(problem: Problem, data: ScreenData) -> Sequence[str]:
     """Return the jobs that a problem names, or else those at its crontab line."""
     if problem.job or problem.jobs or not problem.location:
         return [problem.job] if problem.job else problem.jobs

@@ -27,12 +27,12 @@ def first_request(path, line):
 @pytest.mark.parametrize(
     ("line", "target"),
     [
-        ("status", "/v1/verdict"),
-        ("status reports", "/v1/status"),
+        ("status", "/v1/verdict?jobs&jobs_error&annotations&scanned_leaders&safeguards&job="),
+        ("status reports", "/v1/verdict?history&job="),
         ("status --json", "/v1/status"),
         ("status reports --json", "/v1/elections/reports"),
         ("status --safeguards --json", "/v1/safeguards"),
-        ("jobs", "/v1/verdict"),
+        ("jobs", "/v1/verdict?annotations&scanned_leaders&run_notes&job="),
         ("jobs --json", "/v1/jobs"),
         ("history", "/v1/history"),
         ("health", "/v1/verdict?refresh"),

@@ -2,8 +2,8 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping
-from dataclasses import asdict, replace
+from collections.abc import AsyncIterator, Collection, Mapping
+from dataclasses import replace
 from typing import Any
 
 from textual.pilot import Pilot
@@ -11,12 +11,12 @@ from textual.pilot import Pilot
 from leader.base.documents import internal_fields
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.display.top.app import TopApp
-from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
-from leader.http_server.http import json_line
-from leader.model.job_status import JobStatusReport, LateRunForecast
+from leader.errors import AgentUnreachable, Refused, RouteUnavailableError
+from leader.http_server.http import json_line, split_path
+from leader.model.job_status import JobStatusReport, JobWaits, LateRunForecast
 from leader.model.run_log import RunListing
 from leader.problems.model import Problem
-from leader.problems.safeguards import SafeguardReport
+from leader.problems.safeguards import Safeguard, SafeguardReport
 from tests.support.derived import report_from_status, report_from_views
 from tests.support.polling import eventually
 from tests.unit.display.examples import CLUSTER, DEFAULT, LED, node
@@ -41,11 +41,15 @@ LEADING = replace(CLUSTER, elections=(LED, *CLUSTER.elections[1:]))
 class FakeAgent:
     """Responds from `view` unless `is_offline`, and rejects actions if `refusal` holds a message."""
 
+    socket_path = "/socket"
+
     def __init__(self, view: ClusterStatusView = CLUSTER) -> None:
         self.view = view
         self.is_offline = False
         self.errors: dict[str, Exception] = {}
-        """The error that the request for the `verdict` or the `job_status` raises."""
+        """The error that each request for the `verdict`, or for a section such as `jobs`, raises."""
+        self.jobs_error = ""
+        self.waits: tuple[JobWaits, ...] = ()
         self.refusal = ""
         self.job_action_response: Mapping[str, Any] = {"changed": True, "warning": ""}
         self.denial = ""
@@ -66,54 +70,67 @@ class FakeAgent:
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
+        self.targets: list[str] = []
 
-    async def status(self) -> Mapping[str, Any]:
+    def status(self) -> Mapping[str, Any]:
         if self.is_offline:
-            raise AgentOfflineError("nobody")
+            raise AgentUnreachable("nobody")
         return json.loads(json_line(self.view, internal_fields))
 
-    async def history(self) -> Mapping[str, Any]:
-        if self.is_offline:
-            raise AgentOfflineError("nobody")
-        return asdict(self.past)
-
-    async def jobs(self) -> Mapping[str, Any]:
-        if self.is_offline:
-            raise AgentOfflineError("nobody")
-        return {"jobs": [asdict(job) for job in self.view.jobs]}
-
-    async def job_status(self, job: str = "") -> Mapping[str, Any]:
-        if error := self.errors.get("job_status"):
-            raise error
-        report = self.job_report or report_from_views(self.view.node, self.view.jobs, WALL_MS)
-        jobs = tuple(each for each in report.jobs if job in ("", each.job))
-        return json.loads(json_line(replace(report, jobs=jobs)))
-
-    async def run_notes(self, _job: str) -> Mapping[str, Any]:
-        return {"attempts": self.attempts}
-
-    async def annotations(self, _job: str = "") -> Mapping[str, Any]:
-        return json.loads(json_line({"forecasts": self.forecasts, "short_names": self.short_names}))
-
-    async def scanned_leaders(self) -> Mapping[str, str]:
-        return self.leaders
-
-    async def verdict(self) -> Mapping[str, Any]:
-        if error := self.errors.get("verdict"):
-            raise error
+    def verdict(self, names: Collection[str] = ()) -> Mapping[str, Any]:
+        """Return the verdict with the sections of these names."""
+        for name in ("verdict", *names):
+            if error := self.errors.get(name):
+                raise error
         report = report_from_status(self.view, self.view.jobs, self.past.incidents, WALL_MS)
+        annotations = {"forecasts": self.forecasts, "short_names": self.short_names, "waits": self.waits}
+        sections = {
+            "jobs": JobStatusReport("", 0) if self.jobs_error else self._job_status(),
+            "jobs_error": self.jobs_error,
+            "annotations": annotations,
+            "scanned_leaders": self.leaders,
+            "history": self.past,
+            "safeguards": self.safeguard_report,
+            "services": [],
+        }
         problems = (*report.problems, *self.problems)
         document = {"node": report.node, "now_ms": report.now_ms, "problems": problems}
-        return json.loads(json_line(document, internal_fields)) | {"status": await self.status()}
+        document |= {name: sections[name] for name in names if name in sections}
+        return json.loads(json_line(document, internal_fields)) | {"status": self.status()}
 
-    async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
+    async def request(self, target: str, payload: Any = None, _timeout_s: float = 0) -> Mapping[str, Any]:
+        self.targets.append(target)
         if self.is_offline:
-            raise AgentOfflineError("nobody")
-        report = self.safeguard_report_if_paused if if_paused else self.safeguard_report
-        return report and json.loads(json_line(report, internal_fields))
+            raise AgentUnreachable("nobody")
+        match split_path(target)[2:]:
+            case ["verdict"]:
+                return self.verdict(target.partition("?")[2].split("&"))
+            case ["jobs", job, action]:
+                return self._done(f"{action} {job} {payload['election']}", self.job_action_response)
+            case ["elections", election, "step-down"]:
+                return self._done(f"step-down {election}", {"successor": "web-3"})
+            case ["resume"]:
+                return self._done("resume", {"resumed": True})
+            case path:
+                return json.loads(json_line(self._document(*path)))
 
-    async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
-        return self._done(f"{action} {job} {election}", self.job_action_response)
+    def _document(self, route: str, job: str = "") -> object:
+        if route == "runs" and self.listing is None:
+            raise RouteUnavailableError("the feature run_log is down")
+        return {
+            "jobs": {"jobs": self.view.jobs},
+            "job-status": self._job_status(job),
+            "job-attempts": {"attempts": self.attempts},
+            "runs": self.listing,
+        }[route]
+
+    def _job_status(self, job: str = "") -> JobStatusReport:
+        report = self.job_report or report_from_views(self.view.node, self.view.jobs, WALL_MS)
+        return replace(report, jobs=tuple(each for each in report.jobs if job in ("", each.job)))
+
+    async def safeguards_lost_by_pause(self) -> list[Safeguard]:
+        before, after = self.safeguard_report, self.safeguard_report_if_paused
+        return after.switched_off_since(before) if before and after else []
 
     def run_job(self, job: str, election: str) -> int:
         self.calls.append(f"run {job} {election}")
@@ -122,38 +139,24 @@ class FakeAgent:
     def read_commands(self, _report: JobStatusReport) -> dict:
         return self.commands
 
-    async def runs(self, _job) -> Mapping[str, Any]:
-        if self.listing is None:
-            raise AgentRejectedRequestError("the feature run_log is down")
-        return json.loads(json_line(self.listing))
-
     async def run_output(self, _job, run) -> AsyncIterator[tuple[str, str]]:
         self.opened_runs.append(run.id)
         while True:
             yield await self.output.get()
 
-    async def services(self) -> Mapping[str, Any]:
-        return {"services": []}
-
     async def check_allowed(self, *_) -> None:
         if self.denial:
-            raise AgentRejectedRequestError(self.denial)
+            raise Refused(self.denial)
 
     check_run = check_allowed
 
     async def events(self) -> AsyncIterator[Mapping[str, Any]]:
-        yield {"event": "snapshot", "status": await self.status()}
+        yield {"event": "snapshot", "status": self.status()}
         while change := await self._queue.get():
             yield change
 
-    async def step_down(self, election: str) -> Mapping[str, Any]:
-        return self._done(f"step-down {election}", {"successor": "web-3"})
-
     async def pause(self) -> Mapping[str, Any]:
         return self._done("pause", {})
-
-    async def resume(self) -> Mapping[str, Any]:
-        return self._done("resume", {"resumed": True})
 
     def publish(self, change: Mapping[str, Any]) -> None:
         """Publish one change event."""
@@ -167,7 +170,7 @@ class FakeAgent:
     def _done(self, call: str, answer: Mapping[str, Any]) -> Mapping[str, Any]:
         self.calls.append(call)
         if self.refusal:
-            raise AgentRejectedRequestError(self.refusal)
+            raise Refused(self.refusal)
         return answer
 
 

@@ -8,15 +8,17 @@ from dataclasses import replace
 from functools import partial
 
 from leader.agent.status_routes import register_verdict_route
+from leader.base.documents import public_fields
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, ServerLeaseView, StallOrClockJumpView
 from leader.cli.doctor import format_report
 from leader.display.decode import read_verdict
 from leader.display.health import evaluate_health
+from leader.display.screen_data import ScreenData
 from leader.display.status_screen import terminal_status
 from leader.display.top.header import DashboardHeaderData, render_header
 from leader.display.top.layout import Layout
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from leader.http_server.http import HttpRequest
 from leader.http_server.router import Router
@@ -257,19 +259,16 @@ FAULTS: dict[ProblemKind, Fault] = {
 def transmitted(verdict: Verdict) -> Verdict:
     """Send a verdict through the agent's route, and decode it."""
     router = Router(())
-    register_verdict_route(router.feature("status"), lambda: one_step(verdict), lambda: verdict.view, None)
+    register_verdict_route(router.feature("status"), lambda *_: one_step(verdict), lambda: verdict.view, None)
     return read_verdict(json.loads(router.respond(HttpRequest("GET", "/v1/verdict")).body))
 
 
 def screens(verdict: Verdict) -> dict[str, str]:
     """Return the text of each screen at 80 columns, without its line breaks."""
     view, report = verdict.view, verdict.report
-    top = render_header(DashboardHeaderData(view, NO_HISTORY, verdict, report.now_ms), Layout(80, 24))
+    data = ScreenData(**public_fields(verdict), jobs=JobStatusReport("a", report.now_ms))
+    top = render_header(DashboardHeaderData(view, (), data, report.now_ms), Layout(80, 24))
     top_text = "\n".join("".join(cell.text for cell in line) for line in top)
-    jobs = JobStatusReport("a", report.now_ms)
-    data = WebPageData(
-        view, NO_HISTORY, jobs, report, is_pending=verdict.is_pending, reminders=verdict.reminders
-    )
     header = write_page(data, WebPageQuery()).partition("<header")[2].partition("</header>")[0]
     texts = {
         "health": evaluate_health(verdict)[1],

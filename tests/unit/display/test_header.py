@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 from leader.base.snapshot import StoppedNodeView
+from leader.display.screen_data import ScreenData
 from leader.display.top.header import render_header
 from leader.display.top.layout import Layout
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
 from leader.problems.kinds import ProblemKind
 from leader.problems.model import Problem, ProblemReport
-from leader.problems.verdict import Verdict
 from tests.unit.display.examples import NO_MAJORITY, large
 from tests.unit.display.job_examples import WALL_MS
 from tests.unit.display.panel_examples import SERVER_DOWN, THREE, with_nodes
@@ -29,8 +29,8 @@ def problem(name: str, lines: int = 1, remedy_lines: int = 1, kind=ProblemKind.N
 
 def header(*problems, view=THREE, height=24, jobs=None, **changes):
     """Render the header. With a number of `jobs`, the screen has panels."""
-    verdict = Verdict(view, ProblemReport("a", WALL_MS, problems), reminders=changes.pop("reminders", ""))
-    data = replace(overview_data(view), verdict=verdict, **{"services": ()} | changes)
+    verdict = ScreenData(view, ProblemReport("a", WALL_MS, problems), **{"services": ()} | changes)
+    data = replace(overview_data(view), verdict=verdict)
     return render_header(data, Layout(80, height, 3, jobs or 0), has_panels=jobs is not None)
 
 

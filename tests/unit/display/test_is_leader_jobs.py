@@ -3,12 +3,12 @@
 import re
 from dataclasses import replace
 
-from leader.base.snapshot import LeadershipHistoryView
 from leader.display.job_list import ENDED_NOTE, summarize_jobs
 from leader.display.jobs import job_notes, job_state_lines, job_table
 from leader.display.logged_runs import describe_run
+from leader.display.screen_data import ScreenData
 from leader.display.status_screen import piped_status, terminal_status
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobDisableRecord, JobRunSummary
@@ -33,9 +33,7 @@ LOST = Problem(
 
 def page(problems=(), report=REPORT, **more) -> str:
     """Render the overview."""
-    data = WebPageData(
-        THREE, LeadershipHistoryView((), ()), report, ProblemReport("a", WALL_MS, problems), **more
-    )
+    data = ScreenData(THREE, ProblemReport("a", WALL_MS, problems), jobs=report, **more)
     return write_page(data, WebPageQuery())
 
 

@@ -41,7 +41,7 @@ FAILING = replace(
 
 def rendered_lines(view, size=(150, 41), past=PAST, away="", services=None):
     """Render the header and return its lines."""
-    known = replace(overview_data(view, past, away), services=services)
+    known = overview_data(view, past, away, services=services)
     return ["".join(cell.text for cell in line).rstrip() for line in render_header(known, Layout(*size))]
 
 
@@ -218,7 +218,7 @@ def test_header_lists_failing_services_first() -> None:
 def test_late_poll_shows_neither_a_late_renewal_nor_silent_nodes() -> None:
     """A large cluster is polled less often."""
     state = DashboardStateCache(lambda _report: {})
-    state.view = replace(ALL_HEALTHY, elections=(DEFAULT,))
+    state.data = overview_data(replace(ALL_HEALTHY, elections=(DEFAULT,))).verdict
     text = "\n".join(rendered_lines(state.status_at(MINUTE_NS)))
     assert ("3 ready" in text, "not renewed" in text) == (True, False)
 

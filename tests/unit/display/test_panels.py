@@ -1,6 +1,5 @@
 """The panels of `leader top`, on an in-memory terminal."""
 
-import json
 from dataclasses import replace
 from itertools import product
 
@@ -18,7 +17,6 @@ from leader.display.top.event_panel import event_panel
 from leader.display.top.events import leader_events
 from leader.display.top.layout import Layout
 from leader.display.top.model import DashboardStateCache
-from leader.http_server.http import json_line
 from leader.model.job_status import JobDisableRecord, JobRunSummary
 from leader.problems.model import Problem
 from tests.support.polling import eventually
@@ -281,7 +279,7 @@ async def test_no_screen_of_the_overview_or_its_panes_has_a_domain_a_term_or_a_b
     node = Sentence(t"{view.nodes[2].name:node}")
     agent.problems = (Problem("drift", node + " differs", own_remedy="repair " + node),)
     async with top(agent, size) as pilot:
-        await eventually(lambda: pilot.app.state.history == agent.past)
+        await eventually(lambda: pilot.app.state.data and pilot.app.state.data.history == agent.past)
         for key in "012345":
             await pilot.press(key)
             await shows(pilot, "web-3 differs", "do         repair web-3\n")
@@ -333,7 +331,8 @@ def test_election_says_who_leads_and_how_many_servers_vote(view, line, frame_col
 def test_leader_is_not_called_late_just_before_a_timely_renewal() -> None:
     """Its status was polled a third of a lease after the last one, and is a second old."""
     state = DashboardStateCache(lambda _report: {})
-    state.view = replace(LEADING, elections=(replace(LEADING.elections[0], remaining_ms=5650),))
+    view = replace(LEADING, elections=(replace(LEADING.elections[0], remaining_ms=5650),))
+    state.update(FakeAgent(view).verdict(), 0)
     assert "web-2 has led for" in text_of(election_panel(state.status_at(SECOND_NS), (), WALL_MS, 80))
 
 
@@ -440,13 +439,15 @@ async def test_140x40_shows_15_jobs_above_the_events_and_the_selected_job() -> N
 
 def test_changed_command_of_a_named_job_is_read_again() -> None:
     """Neither its name nor its line number changes. The crontab is not read at each poll."""
-    commands, document = {LINE: "old"}, json.loads(json_line(replace(JOBS, jobs=(SCHEDULED,))))
+    commands, agent = {LINE: "old"}, FakeAgent()
+    agent.job_report = replace(JOBS, jobs=(SCHEDULED,))
+    document = agent.verdict(["jobs"])
     state, job = DashboardStateCache(lambda _report: commands), JobStatusPresenter(SCHEDULED, None, WALL_MS)
-    state.update_job_status(document, 0)
+    state.update(document, 0)
     commands[LINE] = "new"
-    state.update_job_status(document, 29 * SECOND_NS)
+    state.update(document, 29 * SECOND_NS)
     assert state.command_of(job) == "old"
-    state.update_job_status(document, 30 * SECOND_NS)
+    state.update(document, 30 * SECOND_NS)
     assert state.command_of(job) == "new"
 
 

@@ -1,19 +1,25 @@
 """The screens and keys of `leader top`, on an in-memory terminal."""
 
+import asyncio
 import os
+import re
 import subprocess
 import sys
+from collections import Counter
 from contextlib import nullcontext, suppress
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 
 import pytest
 
-from leader.base.durations import MINUTE_NS
+from leader.base.durations import MINUTE_NS, SECOND_NS
 from leader.base.snapshot import LeadershipHistoryView
 from leader.display.top.app import OFFLINE_MESSAGE, TopApp
-from leader.display.top.following import AgentOfflineError, AgentRejectedRequestError
+from leader.display.top.following import DashboardAgentPoller
+from leader.display.top.model import DashboardStateCache
 from leader.display.top.widgets import LiveTable
+from leader.errors import AgentUnreachable, RouteUnavailableError
 from leader.model.job_status import LateRunForecast
 from tests.support.polling import eventually
 from tests.unit.display.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, PAUSED, node
@@ -54,7 +60,7 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
         screens.append(current_screen())
 
     async with top(agent, size) as pilot:
-        await eventually(lambda: pilot.app.state.history == agent.past)
+        await eventually(lambda: pilot.app.state.data and pilot.app.state.data.history == agent.past)
         for key in "012345":
             await pilot.press(key)
             await capture()
@@ -301,7 +307,7 @@ async def test_top_shows_stalled_agent_as_offline() -> None:
 
 @pytest.mark.parametrize(
     ("error", "message"),
-    [(AgentOfflineError("timeout"), OFFLINE_MESSAGE), (AgentRejectedRequestError("a bug"), "a bug")],
+    [(AgentUnreachable("timeout"), OFFLINE_MESSAGE), (RouteUnavailableError("a bug"), "a bug")],
     ids=["timeout", "error response"],
 )
 async def test_top_does_not_say_ok_while_only_the_request_for_the_verdict_fails(error, message) -> None:
@@ -323,13 +329,57 @@ async def test_top_does_not_say_ok_while_only_the_request_for_the_verdict_fails(
 async def test_top_says_that_the_job_list_is_not_up_to_date_while_its_request_times_out() -> None:
     """Otherwise the screen would look like that of a cluster without jobs."""
     agent = FakeAgent(HEALTHY)
-    agent.job_report, agent.errors["job_status"] = JOBS, AgentOfflineError("timeout")
+    agent.job_report, agent.errors["jobs"] = JOBS, AgentUnreachable("timeout")
     async with top(agent) as pilot:
         await shows(pilot, "web-1", "the job list is not up to date: timeout")
         agent.errors.clear()
         agent.publish(GAINED)
         await shows(pilot, "archive")
         assert "not up to date" not in screen(pilot)
+
+
+async def test_top_keeps_the_last_job_list_while_its_feature_is_down() -> None:
+    """The status line says why the list is old."""
+    agent = FakeAgent(HEALTHY)
+    agent.job_report = JOBS
+    async with top(agent, (120, 24)) as pilot:
+        await shows(pilot, "archive")
+        agent.jobs_error = "it is down"
+        agent.publish(GAINED)
+        await shows(pilot, "archive", "not up to date: the agent at /socket gave no answer: it is down")
+
+
+@pytest.mark.parametrize(
+    ("job_response_s", "expected"),
+    [(0, {"jobs": 10, "history": 2}), (0.25, {"jobs": 2, "history": 2, "services": 6})],
+    ids=["quick jobs", "slow jobs"],
+)
+async def test_verdict_is_requested_alone_only_if_no_other_request_brings_it(
+    monkeypatch: pytest.MonkeyPatch, job_response_s: float, expected: dict[str, int]
+) -> None:
+    """The requests of ten seconds are counted by their first section. Slow jobs are due every 5 s."""
+    clock_ns, seconds, is_over = [0], count(-1), asyncio.Event()
+
+    class TimedAgent(FakeAgent):
+        async def request(self, target, *arguments):
+            clock_ns[0] += int(job_response_s * SECOND_NS) * ("?jobs" in target)
+            return await super().request(target, *arguments)
+
+    async def pass_one_second(*_) -> None:
+        second = next(seconds)
+        if second == 10:  # the intervals have adapted
+            agent.targets.clear()
+        elif second == 20:
+            is_over.set()
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr("leader.display.top.following.wait_for_event", pass_one_second)
+    agent = TimedAgent()
+    poller = DashboardAgentPoller(agent, DashboardStateCache(agent.read_commands), lambda: clock_ns[0], str)
+    task = asyncio.create_task(poller.run())
+    await is_over.wait()
+    task.cancel()
+    assert Counter(re.split("[?&]", target)[1] for target in agent.targets) == expected
 
 
 async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:

@@ -1,6 +1,6 @@
 """Waiting, cancelled and slow runs in the job tables and in `leader top`."""
 
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 from leader.display.job_list import summarize_jobs
 from leader.display.jobs import job_table, piped_job_table, piped_run_table
@@ -56,12 +56,8 @@ def test_cancelled_wait_is_shown_like_a_skip():
 
 async def test_top_names_the_awaited_job_in_the_list_and_on_the_jobs_screen():
     """The wait comes from the annotations."""
-
-    async def annotations(_job=""):
-        return {"waits": [asdict(WAITS)]}
-
     agent = agent_with(replace(JOBS, jobs=(UPLOAD,)))
-    agent.annotations = annotations
+    agent.waits = (WAITS,)
     async with top(agent, (140, 24)) as pilot:
         await shows(pilot, "waiting for dump")
         await pilot.press("enter")

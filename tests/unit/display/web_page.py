@@ -4,10 +4,10 @@ from dataclasses import dataclass, field, replace
 from html.parser import HTMLParser
 
 from leader.base.snapshot import LeadershipHistoryView
+from leader.display.screen_data import ScreenData
 from leader.display.top.header import DashboardHeaderData
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
-from leader.problems.verdict import Verdict
 from tests.support.derived import report_from_status
 from tests.unit.display.examples import (
     HEALTHY,
@@ -16,7 +16,7 @@ from tests.unit.display.examples import (
 from tests.unit.display.fakes import WALL_MS
 from tests.unit.display.job_examples import JOBS, PROBLEMS, SCHEDULED
 
-DATA = WebPageData(HEALTHY, LeadershipHistoryView(PAST, ()), JOBS, PROBLEMS)
+DATA = ScreenData(HEALTHY, PROBLEMS, jobs=JOBS, history=LeadershipHistoryView(PAST, ()))
 MANY_JOBS = replace(JOBS, jobs=tuple(replace(SCHEDULED, job=f"job-{n:03}") for n in range(250)))
 
 
@@ -69,7 +69,7 @@ class PageParser(HTMLParser):
             element.text += data
 
 
-def parse_page(data: WebPageData = DATA, **query) -> Element:
+def parse_page(data: ScreenData = DATA, **query) -> Element:
     """Render and parse a page."""
     parser = PageParser()
     parser.feed(write_page(data, WebPageQuery(**query)))
@@ -78,7 +78,7 @@ def parse_page(data: WebPageData = DATA, **query) -> Element:
     return document
 
 
-def overview_data(view, past=PAST, offline_message=""):
+def overview_data(view, past=PAST, offline_message="", **sections):
     """Derive the problems from a view."""
-    verdict = Verdict(view, report_from_status(view, view.jobs, (), WALL_MS))
-    return DashboardHeaderData(view, LeadershipHistoryView(past, ()), verdict, WALL_MS, offline_message)
+    verdict = ScreenData(view, report_from_status(view, view.jobs, (), WALL_MS), **sections)
+    return DashboardHeaderData(view, past, verdict, WALL_MS, offline_message)

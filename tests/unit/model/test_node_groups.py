@@ -10,7 +10,6 @@ from leader.api import job_control
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.documents import decode_document
 from leader.base.steps import run_at_once
-from leader.cli import top
 from leader.http_server.http import json_line
 from leader.jobs.history.status_builder import ClusterCrontabLines
 from leader.model.job_status import JobStatus, JobStatusReport
@@ -90,16 +89,3 @@ def test_memory_of_a_command_hardly_grows_with_the_nodes(monkeypatch: pytest.Mon
             tracemalloc.stop()
 
     assert peak_bytes(300) < 1.5 * peak_bytes(3)
-
-
-async def test_top_requests_and_expands_the_compact_form(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It has a client of its own."""
-    report = report_of(3)
-
-    async def fetch(_path: str, target: str, *_: object) -> tuple[int, bytes]:
-        assert target == f"/v1/job-status?{NODE_GROUPS_QUERY}"
-        return 200, compact_body(report)
-
-    monkeypatch.setattr(top, "fetch", fetch)
-    document = await top.DashboardSocketClient("/socket", 1).job_status()
-    assert decode_document(JobStatusReport, document) == report

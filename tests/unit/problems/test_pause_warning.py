@@ -7,11 +7,12 @@ import pytest
 from leader.api.client import Client
 from leader.cli import problems
 from leader.cli.main import main
-from leader.display.top.following import fetch_safeguards_lost_by_pause
+from leader.cli.top import DashboardSocketClient
 from leader.errors import AgentUnreachable
 from leader.http_server.http import json_line
 from leader.model.cluster_state import ClusterState
 from leader.problems.safeguard_rules import assume_paused
+from tests.support.agents import short_directory
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
 from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node
 
@@ -70,7 +71,6 @@ async def test_top_warns_before_pausing_the_last_spare_leader(nodes: str, *, war
 
 
 async def test_top_has_no_pause_warning_if_the_agent_does_not_respond() -> None:
-    """An exception in the worker would end `leader top`."""
-    agent = FakeAgent()
-    agent.is_offline = True
-    assert await fetch_safeguards_lost_by_pause(agent) == []
+    """A mere warning must not prevent the pause."""
+    with short_directory() as directory:
+        assert await DashboardSocketClient(str(directory / "none.sock"), 1).safeguards_lost_by_pause() == []

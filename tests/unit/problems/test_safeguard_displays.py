@@ -5,23 +5,22 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.snapshot import LeadershipHistoryView
 from leader.cli.doctor import format_report
 from leader.cli.main import main
 from leader.cli.setup.report import print_next_steps
 from leader.config.load import load
+from leader.display.screen_data import ScreenData
 from leader.display.status import node_state
 from leader.display.status_screen import terminal_status
 from leader.display.table import format_plain
 from leader.display.top.header import render_header
 from leader.display.top.layout import Layout
-from leader.display.web.model import WebPageData, WebPageQuery
+from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from leader.doctor import needs_attention
 from leader.doctor.safeguards import check_safeguards, check_without_agent
 from leader.model.cluster_state import DeliveryFailure, NodeConditions
 from leader.model.faults import FaultText
-from leader.model.job_status import JobStatusReport
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.problems.model import ProblemReport
 from leader.problems.problem_rules import find_problems
@@ -62,7 +61,7 @@ def test_rejected_node_is_not_shown_as_ready() -> None:
 
 def test_header_of_top_names_the_safeguards_that_are_off() -> None:
     """One line has them, and the key that shows the remedies."""
-    data = replace(overview_data(LARGE_VIEW), safeguards=report_of(WEAKENED))
+    data = overview_data(LARGE_VIEW, safeguards=report_of(WEAKENED))
     line = "".join(cell.text for cell in render_header(data, Layout(80, 24))[-1])
     assert line == "safeguards 3 on; off: crash survival, alert delivery  press g"
 
@@ -72,7 +71,9 @@ async def test_top_shows_all_reasons_after_key_g() -> None:
     agent = FakeAgent()
     agent.safeguard_report = report_of(WEAKENED)
     async with top(agent) as pilot:
-        await eventually(lambda: pilot.app.state.safeguards == agent.safeguard_report)
+        await eventually(
+            lambda: pilot.app.state.data and pilot.app.state.data.safeguards == agent.safeguard_report
+        )
         await pilot.press("g")
         await shows(pilot, "SAFEGUARD")
         await shows(pilot, "on_trouble is not set on a, b, c")
@@ -80,8 +81,9 @@ async def test_top_shows_all_reasons_after_key_g() -> None:
 
 def test_page_lists_the_safeguards_and_stays_ok() -> None:
     """A safeguard that is off by choice is no problem."""
-    empty = LeadershipHistoryView((), ()), JobStatusReport("a", 0), ProblemReport("a", 0)
-    page = write_page(WebPageData(WEAKENED.view, *empty, report_of(WEAKENED)), WebPageQuery())
+    page = write_page(
+        ScreenData(WEAKENED.view, ProblemReport("a", 0), safeguards=report_of(WEAKENED)), WebPageQuery()
+    )
     assert all(
         text in page for text in ("OK: cluster", "cron failover, spare leader</p>", ">off</td>", REMEDY)
     )
