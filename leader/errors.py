@@ -26,9 +26,16 @@ UNWRITABLE_DISK_ERRNOS = (errno.EDQUOT, errno.ENOSPC, errno.EROFS)
 
 
 class LeaderError(Exception):
-    """Base class for expected errors, which are shown to the user as one sentence."""
+    """Base class for expected errors, which are shown to the user as one sentence.
+
+    The sentence is "fault: advice". An error that is raised with the whole sentence has no separate `advice`.
+    """
 
     exit_code = 1
+
+    def __init__(self, fault: str = "", advice: str = "") -> None:
+        self.fault, self.advice = fault, advice
+        super().__init__(f"{fault}: {advice}" if advice else fault)
 
 
 class UsageError(LeaderError):
@@ -109,17 +116,16 @@ class RedisServerUnusableError(LeaderError):
     """A Redis server cannot be used for elections; the message names the server and suggests a fix."""
 
 
-def describe_resource_error(error: OSError) -> str:
-    """Return a user-facing message if the system ran out of processes, file descriptors or memory.
+def explain_resource_error(error: OSError) -> tuple[str, str] | None:
+    """Return the fault and the advice if the system ran out of processes, file descriptors or memory."""
+    fault = f"no process or open file is left here ({error.strerror})"
+    advice = "raise `ulimit -u` or `ulimit -n`, or try again later"
+    return (fault, advice) if error.errno in RESOURCE_ERRNOS else None
 
-    Return "" for any other error.
-    """
-    if error.errno not in RESOURCE_ERRNOS:
-        return ""
-    return (
-        f"no process or open file is left here ({error.strerror}): raise `ulimit -u` or `ulimit -n`, or try "
-        "again later"
-    )
+
+def describe_resource_error(error: OSError) -> str:
+    """Return the parts of `explain_resource_error` as one sentence, or "" for any other error."""
+    return ": ".join(explain_resource_error(error) or ())
 
 
 def describe_error(error: BaseException, known_path: object = "") -> str:

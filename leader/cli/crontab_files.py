@@ -1,12 +1,17 @@
 """Find and read the crontabs that the doctor checks, and check each one so that it fails alone."""
 
 import os
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor import (
+    WARNING,
+    DoctorFinding,
+    Findings,
+    FindingSeverity,
+)
 from leader.doctor.cron.chain_rules import NO_CLUSTER, ClusterJobFacts, JobDefinition, check_job_controls
 from leader.doctor.cron.lint import check_crontab
 from leader.doctor.cron.lock_rules import find_flock_lines
@@ -68,12 +73,11 @@ def read_file(path: str, host: CronHostEnvironment) -> CrontabFile:
     try:
         return _read(path, host)
     except CrontabTooLargeError as error:
-        raise UsageError(
-            f"{path} is too large for a crontab ({error.strerror}): specify another file"
-        ) from None
+        fault = f"{path} is too large for a crontab ({error.strerror})"
+        raise UsageError(fault, "specify another file") from None
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) and error.strerror else describe_error(error)
-        raise UsageError(f"the crontab {path} cannot be read ({reason}): specify a readable file") from None
+        raise UsageError(f"the crontab {path} cannot be read ({reason})", "specify a readable file") from None
 
 
 def _read(path: str, host: CronHostEnvironment) -> CrontabFile:
@@ -99,9 +103,9 @@ def check_files(
     files: Sequence[CrontabFile],
     elections: Collection[str],
     host: CronHostEnvironment,
-    unchecked_severity: FindingSeverity = FindingSeverity.WARNING,
+    unchecked_severity: FindingSeverity = WARNING,
     cluster: ClusterJobFacts = NO_CLUSTER,
-) -> Iterator[DoctorFinding]:
+) -> Findings:
     """Check crontabs, each with its own limits. Election names are not checked if `elections` is empty.
 
     A file that exceeds its limits gets one finding, of `unchecked_severity`.
@@ -138,7 +142,7 @@ def check_files(
 
 def unchecked_finding(summary: str, remedy: str) -> DoctorFinding:
     """Return the warning about a crontab that was not checked."""
-    return DoctorFinding(FindingSeverity.WARNING, "crontab-unreadable", summary, "it was not checked", remedy)
+    return DoctorFinding(WARNING, "crontab-unreadable", summary, "it was not checked", remedy)
 
 
 def _check(

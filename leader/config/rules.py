@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeGuard
+from typing import Self, TypeGuard
 
 from leader.base.durations import format_duration, parse_duration_ms
 from leader.base.paths import may_exist
@@ -18,6 +18,26 @@ from leader.base.sanitize import NAME_RULE, is_valid_name
 
 MAX_GENERATION = 2**31 - 1
 SUDO_ADVICE = "if that is not the agent's user, run this with sudo"
+
+
+class ConfigMessage(str):
+    """An error, warning or note about the configuration, with the parts that some readers need alone."""
+
+    __slots__ = ("advice", "fault", "key", "needs_sudo")
+    fault: str
+    """The message without its advice."""
+    advice: str
+    key: str
+    needs_sudo: bool
+    """Whether nothing is known to be wrong, except that this user may not read a file."""
+
+    def __new__(
+        cls, text: str, fault: str = "", advice: str = "", key: str = "", *, needs_sudo: bool = False
+    ) -> Self:
+        """Attach its parts to the whole `text`."""
+        message = super().__new__(cls, text)
+        message.fault, message.advice, message.key, message.needs_sudo = fault, advice, key, needs_sudo
+        return message
 
 
 class UnavailableFileError(ValueError):
@@ -58,15 +78,15 @@ def describe_current_user() -> str:
     return f"user {uid}"
 
 
-def unreadable_file_rule(error: OSError) -> str:
-    """Return the "must be …" rule for a file that could not be read."""
+def unreadable_file_error(error: OSError, describe: Callable[[str], str]) -> str:
+    """Return the message about an unreadable file. `describe` builds it from a "must be …" rule."""
     if error.errno == errno.EFBIG:
-        return "must be a smaller file, so check that it is the right one"
+        return describe("must be a smaller file, so check that it is the right one")
     rule = f"must be a file that {describe_current_user()} can read"
     # The real uid counts, because root checks the service's files with the service's effective uid.
     if isinstance(error, PermissionError) and os.getuid() != 0:
-        return f"{rule}; {SUDO_ADVICE}"
-    return rule
+        return ConfigMessage(describe(f"{rule}; {SUDO_ADVICE}"), describe(rule), needs_sudo=True)
+    return describe(rule)
 
 
 def absolute_path(value: object) -> str:

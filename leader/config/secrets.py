@@ -4,7 +4,6 @@ Errors and warnings never include the file's content.
 """
 
 import codecs
-import errno
 import os
 import re
 import stat
@@ -73,9 +72,9 @@ def warn_if_exposed(path: str, key: str, diagnostics: ConfigDiagnostics) -> None
         return
     status = Path(path).stat()
     if status.st_mode & stat.S_IROTH:
-        diagnostics.warn(key, f"every user can read {path}; chmod o-r {path} keeps it secret")
+        diagnostics.warn(key, f"every user can read {path}", f"chmod o-r {path} keeps it secret")
     elif status.st_mode & stat.S_IRGRP and (status.st_uid != 0 or status.st_gid == 0):
-        diagnostics.warn(key, f"a whole group can read {path}; chmod g-r {path} keeps it secret")
+        diagnostics.warn(key, f"a whole group can read {path}", f"chmod g-r {path} keeps it secret")
 
 
 def read_password_file(path: str) -> str:
@@ -98,8 +97,7 @@ def _password(path: str, key: str, diagnostics: ConfigDiagnostics) -> str:
         password = read_password_file(path)
         warn_if_exposed(path, key, diagnostics)
     except OSError as error:
-        rule = f"{rules.unreadable_file_rule(error)} ({error.strerror})"
-        diagnostics.add_value_error(key, path, rule, is_temporary=error.errno != errno.EFBIG)
+        diagnostics.add_file_error(key, path, error)
         return ""
     except UnicodeDecodeError:
         diagnostics.add_value_error(key, path, "must be a text file in UTF-8")

@@ -1,8 +1,10 @@
 """Findings for the safeguards that are off, and for the node faults that `leader health` warns about."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 
-from leader.doctor import DoctorFinding, FindingSeverity
+from leader.base.sanitize import printable
+from leader.doctor import INFO, WARNING, DoctorFinding, Findings, ProblemKey
+from leader.problems.kinds import ProblemKind, properties_of
 from leader.problems.model import Problem
 from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardState
 
@@ -16,7 +18,7 @@ IMPACTS: dict[str, str] = {
 }
 
 
-def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem]) -> Iterator[DoctorFinding]:
+def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem]) -> Findings:
     """Report the agent's view. A safeguard that is off is only a note, unless `leader health` warns too."""
     broken = {problem.properties.breaks_safeguard for problem in problems}
     for safeguard in safeguards:
@@ -24,23 +26,29 @@ def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem
             yield _safeguard_finding(safeguard, is_fault=safeguard.name in broken)
     for problem in problems:
         if impact := problem.properties.impact:
-            yield DoctorFinding(
-                FindingSeverity.WARNING, "safeguard-weakened", problem.message, impact, problem.remedy
-            )
+            yield weakened_finding(problem, impact)
 
 
-def check_without_agent(safeguards: Iterable[Safeguard]) -> Iterator[DoctorFinding]:
+def weakened_finding(problem: Problem, impact: str) -> DoctorFinding:
+    """Return one of the agent's problems as a warning, so that it counts for the doctor's exit code."""
+    key = ProblemKey(problem.kind, problem.election, problem.node, problem.subject)
+    summary, remedy = printable(problem.message), printable(problem.remedy)
+    return DoctorFinding(WARNING, "safeguard-weakened", summary, impact, remedy, restates=[key])
+
+
+def check_without_agent(safeguards: Iterable[Safeguard]) -> Findings:
     """Report the safeguards that the configuration switches off. A missing alert program is a fault."""
     for safeguard in safeguards:
         yield _safeguard_finding(safeguard, is_fault=safeguard.name == SafeguardName.ALERT_DELIVERY)
 
 
 def _safeguard_finding(safeguard: Safeguard, *, is_fault: bool) -> DoctorFinding:
+    causes = (kind for kind in ProblemKind if properties_of(kind).breaks_safeguard == safeguard.name)
     return DoctorFinding(
-        FindingSeverity.WARNING if is_fault else FindingSeverity.INFO,
-        "safeguard-off",
+        WARNING if is_fault else INFO,
+        SAFEGUARD_OFF,
         safeguard.describe(),
         IMPACTS.get(safeguard.name, "it does not protect the jobs"),
         safeguard.remedy or "see: leader status --safeguards",
-        subject=safeguard.name,
+        restates=[ProblemKey(kind) for kind in causes],
     )

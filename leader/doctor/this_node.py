@@ -3,23 +3,27 @@
 The facts are collected by `leader/cli/host_facts.py`, so that tests can supply any fault.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from leader.base.capacity import MAX_JOBS
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.base.snapshot import (
-    WAITING_FOR_LEASE,
-    ClusterStatusView,
-    LeadershipHistoryView,
-    NodeView,
-)
+from leader.base.sentence import Sentence, join
+from leader.base.snapshot import WAITING_FOR_LEASE, ClusterStatusView, LeadershipHistoryView, NodeView
 from leader.config.model import Config
-from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor import (
+    CRITICAL,
+    INFO,
+    WARNING,
+    DoctorFinding,
+    Findings,
+    ProblemKey,
+)
+from leader.errors import AgentUnreachable
+from leader.problems.kinds import ProblemKind
 from leader.problems.remedies import FITNESS_REMEDY, INCIDENT_REMEDY, JOB_LIMIT_REMEDY
 
 RECENT_MS = 60 * 60 * 1000
-_START = "start it: systemctl start leader, or `leader agent`"
 _RELOAD = "reload the agent (systemctl reload leader, or SIGHUP), or restart it"
 
 
@@ -27,8 +31,7 @@ _RELOAD = "reload the agent (systemctl reload leader, or SIGHUP), or restart it"
 class AgentDiagnosticData:
     """The agent's process and status, or the reason why it did not respond."""
 
-    socket: str
-    error: str = ""
+    error: AgentUnreachable | None = None
     pid: int = 0
     uid: int = 0
     view: ClusterStatusView | None = None
@@ -36,38 +39,34 @@ class AgentDiagnosticData:
 
 
 def check_agent(facts: AgentDiagnosticData, version: str, config: Config | None) -> list[DoctorFinding]:
-    """Return the problems found in the local agent's status.
+    """Return the findings about the local agent's status.
 
     The agent is also compared with the installed package `version` and, if given, with `config`.
     """
-    if facts.view is None:
-        return [_absent(facts)]
+    if facts.error:
+        return [_absent(facts.error)]
     view = facts.view
-    findings = [
-        *_version(view, version),
-        *_leaderless(view),
-        *_jobs(view),
-        *_ineligibility(view),
-        *_incidents(facts.history),
-    ]
-    return findings if config is None else [*findings, *_configuration(facts, facts.view, config)]
+    assert view is not None
+    findings = [*_version(view, version), *_leaderless(view), *_jobs(view), *_ineligibility(view)]
+    findings += _incidents(facts.history)
+    return findings if config is None else [*findings, *_configuration(facts, view, config)]
 
 
-def _absent(facts: AgentDiagnosticData) -> DoctorFinding:
-    summary, _, remedy = facts.error.partition(": ")
+def _absent(error: AgentUnreachable) -> DoctorFinding:
+    advice = error.advice or "start it: systemctl start leader, or `leader agent`"
     return DoctorFinding(
-        FindingSeverity.WARNING,
+        WARNING,
         "agent-absent",
-        f"no agent answers on this node: {summary}",
+        f"no agent answers on this node: {error.fault}",
         "without one this node does not lead, and `leader is-leader` exits 3: guarded jobs do not run",
-        f"{remedy or _START}; if it has ended, its log says why",
+        f"{advice}; if it has ended, its log says why",
     )
 
 
-def _version(view: ClusterStatusView, version: str) -> Iterator[DoctorFinding]:
+def _version(view: ClusterStatusView, version: str) -> Findings:
     if view.version != version:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "agent-version",
             f"the agent runs leader {view.version}, and {version} is installed",
             "it was not reloaded after the upgrade",
@@ -75,17 +74,14 @@ def _version(view: ClusterStatusView, version: str) -> Iterator[DoctorFinding]:
         )
 
 
-def _configuration(
-    facts: AgentDiagnosticData, view: ClusterStatusView, config: Config
-) -> Iterator[DoctorFinding]:
+def _configuration(facts: AgentDiagnosticData, view: ClusterStatusView, config: Config) -> Findings:
     """Report differences between the running agent's settings and the configuration file."""
-    differences = list(_differences(view, config))
-    if differences:
+    if differences := join("; ", _differences(view, config)):
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "agent-configuration",
             f"the agent (pid {facts.pid}, uid {facts.uid}) uses a different configuration from "
-            f"{config.source}: {'; '.join(differences)}",
+            f"{config.source}: " + differences,
             "the file was changed after the agent had read it, or the agent reads another one",
             f"if the file is right, {_RELOAD} (a lease or server list changes in two steps: see "
             "`leader quorum`); else name the agent's own file with --config",
@@ -95,12 +91,12 @@ def _configuration(
 def _differences(view: ClusterStatusView, config: Config) -> Iterator[str]:
     pairs = {
         "cluster": (view.cluster, config.cluster),
-        "node": (view.node, config.node.name),
+        "node": (Sentence(t"{view.node:node}"), Sentence(t"{config.node.name:node}")),
         "lease": (format_duration(view.lease_ms), format_duration(config.quorum.held_lease_ms)),
         "generation": (str(view.generation), str(config.quorum.generation)),
         "instances": (
-            ", ".join(sorted(instance.name for instance in view.instances)),
-            ", ".join(sorted(instance.name for instance in config.quorum.all_instances)),
+            _servers(server.name for server in view.instances),
+            _servers(server.name for server in config.quorum.all_instances),
         ),
         "priorities": (
             _priorities({election.election: election.priority for election in view.elections}),
@@ -109,38 +105,40 @@ def _differences(view: ClusterStatusView, config: Config) -> Iterator[str]:
     }
     for setting, (running, configured) in pairs.items():
         if running != configured:
-            yield f"{setting} {running} there, {configured} in the file"
+            yield Sentence(t"{setting} {running} there, {configured} in the file")
+
+
+def _servers(names: Iterable[str]) -> str:
+    return join(", ", (Sentence(t"{name:server}") for name in sorted(names)))
 
 
 def _priorities(priorities: dict[str, int]) -> str:
     return ", ".join(f"{name} {priority}" for name, priority in sorted(priorities.items()))
 
 
-def _leaderless(view: ClusterStatusView) -> Iterator[DoctorFinding]:
+def _leaderless(view: ClusterStatusView) -> Findings:
     """Report elections without a leader, and why each candidate cannot lead."""
     for election in view.elections:
         if election.leader or election.unknown:
             continue
         candidates = [node for node in view.nodes if node.priority.get(election.election)]
         obstacles = [_obstacle(node, view.lease_ms) for node in candidates]
-        reason = "; ".join(obstacles) if all(obstacles) else ""
-        yield DoctorFinding(
-            FindingSeverity.CRITICAL,
-            "agent-leaderless",
-            f"nobody leads {election.election}: {reason or election.obstacle or WAITING_FOR_LEASE}",
-            "its jobs run on no node meanwhile",
-            "fix that on one of them; `leader resume` ends a pause"
-            if reason
-            else "if it lasts for longer than two leases, run `leader doctor` on the other nodes",
-            subject=election.election,
-        )
+        # If any candidate could lead, as during a hand-over, the others' obstacles are not the reason.
+        if obstacles and all(obstacles):
+            reason, remedy = join("; ", obstacles), "fix that on one of them; `leader resume` ends a pause"
+        else:
+            reason = Sentence(election.obstacle or WAITING_FOR_LEASE)
+            remedy = "if it lasts for longer than two leases, run `leader doctor` on the other nodes"
+        summary, impact = f"nobody leads {election.election}: " + reason, "its jobs run on no node meanwhile"
+        key = ProblemKey(ProblemKind.NO_LEADER, election.election)
+        yield DoctorFinding(CRITICAL, "agent-leaderless", summary, impact, remedy, restates=[key])
 
 
-def _jobs(view: ClusterStatusView) -> Iterator[DoctorFinding]:
+def _jobs(view: ClusterStatusView) -> Findings:
     """Report that the maximum number of tracked jobs is reached, so that each new job evicts another."""
     if len(view.jobs) >= MAX_JOBS:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "agent-jobs",
             f"{len(view.jobs)} jobs exist, and Redis stores the claims of only {MAX_JOBS}",
             "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
@@ -150,43 +148,47 @@ def _jobs(view: ClusterStatusView) -> Iterator[DoctorFinding]:
 
 def _obstacle(node: NodeView, lease_ms: int) -> str:
     """Return the reason why a candidate cannot lead, or an empty string."""
+    name = Sentence(t"{node.name:node}")
     if node.seen_ms_ago >= lease_ms:
-        return f"{node.name} was last seen {format_duration(node.seen_ms_ago // 1000 * 1000)} ago"
+        return name + f" was last seen {format_duration(node.seen_ms_ago // 1000 * 1000)} ago"
     if node.paused or not node.fit:
-        return f"{node.name} is {'paused' if node.paused else 'unhealthy'}: {node.reason or 'unknown reason'}"
-    return "" if node.sees_majority else f"{node.name} sees no majority of the Redis servers"
+        return name + f" is {'paused' if node.paused else 'unhealthy'}: " + (node.reason or "unknown reason")
+    return "" if node.sees_majority else name + " sees no majority of the Redis servers"
 
 
-def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
+def _ineligibility(view: ClusterStatusView) -> Findings:
     """Report that this node cannot become leader because it is paused or fails its health check."""
     if view.pause is not None:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "agent-paused",
             f"this node is paused: {view.pause.reason or 'no reason was given'} (by {view.pause.by})",
             "it cannot lead until it is resumed",
             "leader resume",
+            restates=[ProblemKey(ProblemKind.PAUSED)],
         )
     if view.unfit and not view.is_moved:  # a move is among the agent's problems
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "agent-unfit",
-            f"this node is unhealthy: {view.unfit}",
+            "this node is unhealthy: " + view.unfit,
             "it cannot lead until its health check passes",
             FITNESS_REMEDY,
+            restates=[ProblemKey(ProblemKind.UNFIT)],
         )
 
 
-def _incidents(history: LeadershipHistoryView | None) -> Iterator[DoctorFinding]:
+def _incidents(history: LeadershipHistoryView | None) -> Findings:
     """Report disruptions of this machine in the last hour, such as freezes, suspends and clock jumps."""
     for incident in history.incidents if history else ():
         if incident.ms_ago <= RECENT_MS:
             yield DoctorFinding(
-                FindingSeverity.WARNING,
+                WARNING,
                 f"agent-{incident.kind}",
                 f"{incident.sentence} (at {incident.at})",
                 "a node that freezes for longer than the lease loses leadership",
                 INCIDENT_REMEDY,
+                restates=[ProblemKey(ProblemKind.INCIDENT)],
             )
 
 
@@ -223,10 +225,10 @@ def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
     return [*_clocks(facts), *_resources(facts), *_installation(facts)]
 
 
-def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+def _clocks(facts: HostDiagnosticData) -> Findings:
     if facts.clock_source in SLOW_CLOCKS:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "host-clock-source",
             f"the kernel takes the time from {facts.clock_source}",
             "it fell back to a slow clock, often because the better one was found to be unreliable",
@@ -235,7 +237,7 @@ def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
     if facts.synchronised is False:
         yield DoctorFinding(
-            FindingSeverity.INFO if facts.in_container else FindingSeverity.WARNING,
+            INFO if facts.in_container else WARNING,
             "host-unsynchronised",
             "the kernel reports that this machine's clock is not synchronised (adjtimex)",
             "leases do not depend on it, but nodes whose clocks differ start jobs at different times",
@@ -245,7 +247,7 @@ def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
     if facts.slept_ms > BRIEF_SLEEP_MS:
         yield DoctorFinding(
-            FindingSeverity.INFO,
+            INFO,
             "host-suspended",
             f"this machine has slept for {format_duration(facts.slept_ms // 1000 * 1000)} since it booted",
             "a leader that sleeps for longer than the lease has lost the lease when it wakes",
@@ -253,10 +255,10 @@ def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
 
 
-def _resources(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+def _resources(facts: HostDiagnosticData) -> Findings:
     if facts.socket_exists and not facts.may_use_socket:
         yield DoctorFinding(
-            FindingSeverity.CRITICAL,
+            CRITICAL,
             "host-socket",
             f"this user may not use the agent's socket {facts.socket}",
             "jobs of this user cannot ask whether the node leads, and so do not run",
@@ -264,7 +266,7 @@ def _resources(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
     if facts.file_limit is not None and facts.file_limit < MIN_OPEN_FILES:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "host-files",
             f"the agent may open {facts.file_limit} files",
             "at the limit it can neither reconnect to Redis nor respond to jobs",
@@ -272,7 +274,7 @@ def _resources(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
     if facts.missing_watchdog:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "host-watchdog",
             f"the watchdog {facts.missing_watchdog} does not exist",
             "nothing resets this machine if it freezes as leader; where it is required, it never leads",
@@ -281,10 +283,10 @@ def _resources(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
 
 
-def _installation(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+def _installation(facts: HostDiagnosticData) -> Findings:
     for unit in facts.disabled_units:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "host-unit-disabled",
             f"{unit}.service runs, but is not enabled",
             "it will not start at the next boot",
@@ -292,13 +294,13 @@ def _installation(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
         )
     if facts.change_over_command:
         yield DoctorFinding(
-            FindingSeverity.WARNING,
+            WARNING,
             "host-unit-overridden",
             "the units of an installation with pip override the package's",
             "they miss the package's upgrades, and crontabs cannot be scanned once that environment is gone",
             facts.change_over_command,
         )
     if facts.environment_fault:
-        problem, remedy = facts.environment_fault
+        summary, remedy = facts.environment_fault
         impact = "the agent may fail at its next start, or another user may become root"
-        yield DoctorFinding(FindingSeverity.CRITICAL, "host-environment-unsuitable", problem, impact, remedy)
+        yield DoctorFinding(CRITICAL, "host-environment-unsuitable", summary, impact, remedy)

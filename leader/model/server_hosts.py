@@ -63,6 +63,8 @@ class ServerHosts:
 class ServerFault(FaultText):
     """Why a Redis server has no vote."""
 
+    kind: str = ""
+    """The `RedisFailureKind`, if a request has failed."""
     is_stopped: bool = False
     """Whether its machine responds, but nothing listens on its port."""
     is_silent: bool = False

@@ -47,7 +47,9 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
     """Describe a server without a vote, together with the nodes that went silent at the same time."""
     fault, nodes = _fault_of(state, server), state.nodes_lost_with(server)
     if not nodes:
-        return Problem(ProblemKind.SERVER_DOWN, fault.fault, advice=fault.advice, subject=server.name)
+        return Problem(
+            ProblemKind.SERVER_DOWN, fault.fault, advice=fault.advice, subject=server.name, variant=fault.kind
+        )
     host = state.server_hosts.nodes.get(server.name)
     text, remedy = Sentence(t"{nodes_are(nodes)} down, and {fault.fault}"), fault.advice
     if fault.is_down and nodes == [host]:
@@ -67,6 +69,7 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
         note=_describe_reserves(state),
         own_remedy=remedy,
         subject=server.name,
+        variant=fault.kind,
         nodes=tuple(nodes),
     )
 

@@ -76,13 +76,20 @@ class UnableCandidates(NamedTuple):
 
     def advise(self, state: ClusterState) -> str:
         """Say how to let the first of them lead, since one is enough."""
-        if resumable := [node for node in self.paused if not state.conditions_of(node).is_exiting]:
+        if resumable := self._resumable(state):
             return Sentence(t"run on {resumable[0]:node}: leader resume")
-        if self.unhealthy:
-            return Sentence(t"run on {self.unhealthy[0]:node}: {DOCTOR}")
+        if node := self.doctor_node(state):
+            return Sentence(t"run on {node:node}: {DOCTOR}")
         if self.paused or (self.stopped and state.is_replica):
             return REPLICA_REMEDY
         return STOPPED_AGENT_REMEDY if self.stopped else ""
+
+    def doctor_node(self, state: ClusterState) -> str:
+        """Return the unhealthy node to examine, or "" if there is none or a resume is quicker."""
+        return self.unhealthy[0] if self.unhealthy and not self._resumable(state) else ""
+
+    def _resumable(self, state: ClusterState) -> list[str]:
+        return [node for node in self.paused if not state.conditions_of(node).is_exiting]
 
 
 def unable_candidates(state: ClusterState, election: str) -> UnableCandidates:
@@ -120,6 +127,7 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
         Sentence(t"no node can take over {election} from {able[0]:node}"),
         cause=unable.describe(),
         advice=unable.advise(state),
+        doctor_node=unable.doctor_node(state),
         election=election,
         nodes=unable.names,
         variant="" if has_stopped_agent and hosts_server else ProblemVariant.RUNNING_SPARES,

@@ -10,8 +10,8 @@ SILENT_KINDS = RedisFailureKind.UNREACHABLE, RedisFailureKind.TIMEOUT
 def describe_server_fault(server: str, failure: RedisFailure, hosts: ServerHosts) -> ServerFault:
     """Word the failure of the named server for the verdict, the alerts and the doctor."""
     fault = hosts.title(server) + failure.predicate if failure.predicate else failure.fault
-    if failure.kind is RedisFailureKind.REFUSED:
-        return ServerFault(fault, advice=hosts.start_advice(server) or failure.advice, is_stopped=True)
-    if failure.kind in SILENT_KINDS:
-        return ServerFault(fault, advice=hosts.silence_advice(server) or failure.advice, is_silent=True)
-    return ServerFault(fault, advice=failure.advice)
+    is_stopped, is_silent = failure.kind is RedisFailureKind.REFUSED, failure.kind in SILENT_KINDS
+    advice = hosts.start_advice(server) if is_stopped else hosts.silence_advice(server) if is_silent else ""
+    return ServerFault(
+        fault, advice=advice or failure.advice, kind=failure.kind, is_stopped=is_stopped, is_silent=is_silent
+    )

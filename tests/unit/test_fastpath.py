@@ -15,6 +15,7 @@ from leader.fastpath import (
     EXIT_UNKNOWN,
     connect,
     describe_socket_error,
+    explain_socket_error,
     is_leader,
     remaining_timeout_s,
 )
@@ -101,20 +102,18 @@ def test_each_socket_path_error_has_specific_message(tmp_path: Path) -> None:
 
 def test_socket_error_suggests_systemctl_if_unit_is_installed(tmp_path: Path) -> None:
     """An agent started by hand may not use the service's directories. A custom socket is exempt."""
-    unit = tmp_path / "leader.service"
+    unit, default = tmp_path / "leader.service", "/run/leader/leader.sock"
     for error in (FileNotFoundError(), ConnectionRefusedError()):
-        assert "start `leader agent`" in describe_socket_error("/run/leader/leader.sock", error, (str(unit),))
+        assert "start `leader agent`" in explain_socket_error(default, error, (str(unit),))[1]
     unit.touch()
     for error in (FileNotFoundError(), ConnectionRefusedError()):
-        assert "systemctl start leader" in describe_socket_error(
-            "/run/leader/leader.sock", error, (str(unit),), __file__
-        )
-        assert "start `leader agent`" in describe_socket_error("/elsewhere/a.sock", error, (str(unit),))
+        assert "systemctl start leader" in explain_socket_error(default, error, (str(unit),), __file__)[1]
+        assert "start `leader agent`" in explain_socket_error("/elsewhere/a.sock", error, (str(unit),))[1]
 
 
 def test_socket_error_suggests_setup_if_the_service_has_no_configuration(tmp_path: Path) -> None:
     """`systemctl start leader` would start nothing."""
-    message = describe_socket_error(
+    _, message = explain_socket_error(
         "/run/leader/leader.sock", FileNotFoundError(), (__file__,), str(tmp_path / "none")
     )
     assert "sudo leader setup" in message

@@ -70,7 +70,7 @@ def find_warnings(path: KeyPath, config: Config, old_elections: Collection[str])
     origin = config.origins.get(key, "")
     if origin == "node.observer" or origin.startswith("LEADER_"):
         yield f"{key} has no effect, because {origin} overrides it"
-    yield from (text for text in (*config.warnings, *config.notes) if f" {key}: " in text)
+    yield from (text for text in (*config.warnings, *config.notes) if text.key == key)
     if key == "jobs.on_trouble" and (delivery := check_alert_programs(config)).reasons:
         yield delivery.describe_with_remedy()
     if key == "jobs.users":

@@ -2,24 +2,28 @@
 
 import os
 import re
-from collections.abc import Iterator
+from functools import partial
 
 from leader.base.capacity import MAX_LINES
 from leader.base.shell_parser import TextEdit
-from leader.doctor import DoctorFinding
+from leader.doctor import (
+    CRITICAL,
+    DoctorFinding,
+    Findings,
+)
 from leader.doctor.cron.file_rules import possible_user
-from leader.doctor.cron.finding import CRITICAL, CrontabFinding
 from leader.doctor.cron.guard_rules import check_inverted_guard
-from leader.doctor.cron.lint import ADVISORY_RULES, lint_crontab, to_doctor_findings
+from leader.doctor.cron.lint import ADVISORY_RULES, complete_findings, lint_crontab
 from leader.doctor.cron.redirect_rules import check_truncated_files
-from leader.guards.crontab_shell import FROM_CRONTAB
+from leader.errors import UsageError
+from leader.guards.crontab_shell import FROM_CRONTAB, resolve_shell
 from leader.jobs.crontab.dialects import DAYS
 from leader.jobs.crontab.inventory_lines import UnresolvableCronLineError, inventory_lines
 from leader.jobs.crontab.parser import CronHostEnvironment, ParsedCrontab
 from leader.jobs.crontab.time_zones import is_known_zone, named_zone
 from leader.model.schedule import UTC
 
-IMPACT = "so `leader cron` does not start"
+refusal = partial(DoctorFinding, CRITICAL, why="so `leader cron` does not start")
 NON_BLOCKING_RULES = {*ADVISORY_RULES, check_inverted_guard, check_truncated_files}
 """Neither their findings nor their CPU time may stop a crontab that has worked. Health reports its faults."""
 WEEKDAY = f"(?:{'|'.join(DAYS)})"
@@ -30,7 +34,7 @@ LITERAL_PERCENT = re.compile(r"[^%#]*(?:\d%\s|[/=]%|\bprintf\s+%)")
 
 def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
     """Return the findings that keep `leader cron` from starting, at most one for each line."""
-    # A finding of the file or of a variable would be reported again for each line that it affects.
+    # A fault of the file or of a variable would be reported again for each line that it affects.
     findings = list(check_content(crontab)) or list(check_settings(crontab))
     if not findings:
         findings += check_entries(crontab)
@@ -43,7 +47,7 @@ def scheduler_refusals(crontab: ParsedCrontab) -> list[DoctorFinding]:
         findings += check_other_dialects(crontab)
         findings += check_monitoring(crontab)
     first_by_line = {finding.number: finding for finding in reversed(findings)}
-    return to_doctor_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
+    return complete_findings(crontab, [first_by_line[number] for number in sorted(first_by_line)])
 
 
 def setting_error(name: str, value: str, host: CronHostEnvironment) -> str:
@@ -56,53 +60,57 @@ def setting_error(name: str, value: str, host: CronHostEnvironment) -> str:
     return job.error if job else ""
 
 
-def check_content(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+def check_content(crontab: ParsedCrontab) -> Findings:
     """Report a file that is no text, or has more jobs than the agent can monitor."""
     before, nul, _ = crontab.text.partition("\0")
     if nul:
         summary, remedy = "the line has a NUL byte", "save the file as text in UTF-8"
-        yield CrontabFinding(CRITICAL, "crontab-encoding", before.count("\n") + 1, summary, IMPACT, remedy)
+        yield refusal("crontab-encoding", summary, remedy=remedy, number=before.count("\n") + 1)
     for entry in crontab.crontab.entries[MAX_LINES : MAX_LINES + 1]:
         summary, remedy = f"the file has more than {MAX_LINES} jobs", "move the rest to another cluster"
-        yield CrontabFinding(CRITICAL, "crontab-too-long", entry.number, summary, IMPACT, remedy)
+        yield refusal("crontab-too-long", summary, remedy=remedy, number=entry.number)
 
 
-def check_settings(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+def check_settings(crontab: ParsedCrontab) -> Findings:
     """Report an invalid variable at its own line, rather than at each job below it."""
     for setting in crontab.crontab.settings:
-        if error := setting_error(setting.name, setting.value, crontab.host):
-            if setting.name not in setting.line:  # it was written as SHELL
-                error = error.replace(setting.name, "SHELL")
-            yield CrontabFinding(CRITICAL, "crontab-refused", setting.number, error, IMPACT)
+        error = setting_error(setting.name, setting.value, crontab.host)
+        if error and setting.name not in setting.line:  # the parser has renamed SHELL to LEADER_SHELL
+            try:
+                resolve_shell(setting.value, "SHELL")
+            except UsageError as as_written:
+                error = str(as_written)
+        if error:
+            yield refusal("crontab-refused", error, number=setting.number)
 
 
-def check_entries(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+def check_entries(crontab: ParsedCrontab) -> Findings:
     """Report `@reboot`, and the user column of a file that was written for /etc/cron.d."""
     host = crontab.host
     for line in crontab.lines:
         entry, word = line.entry, possible_user(line)
         if entry.schedule is None:
             summary, remedy = "@reboot has no scheduled time", "run that command in the image's entrypoint"
-            yield CrontabFinding(CRITICAL, "crontab-reboot", entry.number, summary, IMPACT, remedy)
+            yield refusal("crontab-reboot", summary, remedy=remedy, number=entry.number)
         elif word and host.is_user(word) and not host.has_program(word, crontab.path(entry)):
             summary = f"{word} is a user and no program here, but this crontab has no user column"
             command = entry.line[entry.start + len(word) :].lstrip()
             edit = TextEdit(entry.start, len(entry.line) - len(command), "")
-            yield CrontabFinding(CRITICAL, "crontab-user-extra", entry.number, summary, IMPACT, edits=(edit,))
+            yield refusal("crontab-user-extra", summary, edits=(edit,), number=entry.number)
 
 
-def check_other_dialects(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+def check_other_dialects(crontab: ParsedCrontab) -> Findings:
     """Report lines from a scheduler such as supercronic, which are valid here but mean something else."""
     for entry in crontab.crontab.entries:
         if WEEKDAY_FIELD.match(entry.line, entry.start):
             summary, remedy = "the schedule has six fields", "leave out the seconds"
-            yield CrontabFinding(CRITICAL, "crontab-schedule", entry.number, summary, IMPACT, remedy)
+            yield refusal("crontab-schedule", summary, remedy=remedy, number=entry.number)
         if LITERAL_PERCENT.match(entry.line[entry.start :].replace(r"\%", "")):
             summary, remedy = "a % ends the command here", r"write it as \%"
-            yield CrontabFinding(CRITICAL, "crontab-percent", entry.number, summary, IMPACT, remedy)
+            yield refusal("crontab-percent", summary, remedy=remedy, number=entry.number)
 
 
-def check_monitoring(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+def check_monitoring(crontab: ParsedCrontab) -> Findings:
     """Report lines whose missed runs this replica's agent could not notice."""
     assert crontab.host.scheduler is not None
     own_socket = os.path.realpath(crontab.host.scheduler.socket)
@@ -114,7 +122,7 @@ def check_monitoring(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
         if not sockets:
             summary = "the job's name, election or socket is known only when the line runs"
             remedy = "write it without variables, and move complex commands into a script"
-            yield CrontabFinding(CRITICAL, "crontab-refused", line.entry.number, summary, IMPACT, remedy)
+            yield refusal("crontab-refused", summary, remedy=remedy, number=line.number)
         elif sockets != {own_socket}:
             summary, remedy = "the line uses another agent", "remove LEADER_SOCKET or --socket"
-            yield CrontabFinding(CRITICAL, "crontab-socket", line.entry.number, summary, IMPACT, remedy)
+            yield refusal("crontab-socket", summary, remedy=remedy, number=line.number)

@@ -14,8 +14,12 @@ from leader.base import clock
 from leader.base.durations import HOUR_MS, format_duration
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.doctor import DoctorFinding
-from leader.doctor.cron.finding import CRITICAL, WARNING
+from leader.doctor import (
+    CRITICAL,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
 from leader.guards.line_name import job_name_for_line
 from leader.jobs.crontab.inventory_lines import schedule_text, to_schedule
 from leader.jobs.crontab.job_lines import cron_root
@@ -74,7 +78,7 @@ class JobDefinition:
 def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
     """Yield the jobs of a crontab."""
     for line in crontab.guarded:
-        location = printable(f"{crontab.name}:{line.entry.number}")
+        location = printable(f"{crontab.name}:{line.number}")
         timing = schedule_text(line.entry), line.entry.zone_name(crontab.host.cron)
         common = location, timing, to_schedule(line.entry, crontab.host.cron)
         for job in filter(lambda job: job.names, line.once_jobs):
@@ -85,7 +89,10 @@ def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
 
 
 def _is_leader_keys(crontab: ParsedCrontab, line: CrontabLine) -> Iterator[JobKey]:
-    """Yield an `is-leader` line's generated name, its program, and any `LEADER_JOB`."""
+    """Yield an `is-leader` line's generated name, its program, and any `LEADER_JOB`.
+
+    A child may mean `leader is-leader && backup` by `backup-1a2b3c4d`, or just by `backup`.
+    """
     call = next((call for _, call in line.calls if call.name == "is-leader"), None)
     if call is None or line.script is None or line.once_jobs:
         return
@@ -129,12 +136,11 @@ class _JobGraph:
         return [key if key in self.lines else self._first_by_name[key[0]] for key in keys]
 
 
-def _cycles(graph: _JobGraph) -> Iterator[DoctorFinding]:
+def _cycles(graph: _JobGraph) -> Findings:
+    """Report each cycle, such as "a needs b, which needs a", and then search the remaining jobs for more."""
     edges = graph.edges
     while cycle := _find_cycle(edges):
-        lines = [
-            job for key, parent in pairwise(cycle) for job in graph.lines[key] if parent in graph.parents(job)
-        ]
+        location = next(job.location for job in graph.lines[cycle[0]] if cycle[1] in graph.parents(job))
         # Jobs that are due at different times can take turns, once one of them has been started by hand.
         timings = {job.timing for key in cycle for job in graph.lines[key]}
         is_certain = len(timings) == 1 or len(set(cycle)) == 1
@@ -142,7 +148,7 @@ def _cycles(graph: _JobGraph) -> Iterator[DoctorFinding]:
         yield DoctorFinding(
             CRITICAL if is_certain else WARNING,
             "crontab-parent-cycle",
-            f"{lines[0].location}: {first} needs {', which needs '.join(others)}",
+            f"{location}: {first} needs {', which needs '.join(others)}",
             "no job of a cycle can start"
             + ("" if is_certain else " while the one before it has not succeeded"),
             f"remove {others[0]} from the LEADER_NEEDS of {first}, or break the cycle elsewhere",
@@ -161,7 +167,7 @@ def _find_cycle(edges: Mapping[JobKey, Sequence[JobKey]]) -> list[JobKey]:
 
 def _unknown_parents(
     jobs: Sequence[JobDefinition], unrecorded: Mapping[str, str], cluster_names: Collection[str] | None
-) -> Iterator[DoctorFinding]:
+) -> Findings:
     """Warn once of each unknown parent. It is not critical: a timer's job is unknown until its first run.
 
     `unrecorded` has the locations of the `is-leader` lines, by name.
@@ -186,7 +192,7 @@ def _unknown_parents(
         )
 
 
-def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[DoctorFinding]:
+def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings:
     """Warn of a parent that is due just after its child, as if the child would wait for it."""
     now_ms, find_delay_ms = clock.wall_ms(), cache(_parent_delay_ms)
 
@@ -229,7 +235,8 @@ def _parent_delay_ms(child: _Times, parents: Collection[_Times], now_ms: int) ->
     return min(delays_ms) if 2 * len(delays_ms) > len(periods) else 0
 
 
-def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Iterator[DoctorFinding]:
+def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings:
+    """Warn of a job without `LEADER_RERUN` whose parent has it. `LEADER_RERUN=0` silences this."""
     windows_ms = {job.key: job.settings[RERUN] for job in jobs if job.settings[RERUN]}
     for job in jobs:
         parent = next((key for key in graph.parents(job) if key in windows_ms), None)

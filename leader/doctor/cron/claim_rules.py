@@ -2,12 +2,19 @@
 
 import contextlib
 import re
-from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 
 from leader.base.files import read_limited
-from leader.doctor.cron.finding import INFO, CrontabFinding
+from leader.doctor import (
+    INFO,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.rule import (
+    Scope,
+    rule,
+)
 from leader.jobs.crontab.claiming_command import claiming_entry
 from leader.jobs.crontab.claiming_lines import resolve_claims
 from leader.jobs.crontab.command_lookup import MAX_SCRIPT_BYTES
@@ -24,9 +31,10 @@ SCRIPT_GUARD = re.compile(
 )
 
 
-def check_asking_lines(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE, is_advisory=True)
+def check_asking_lines(crontab: ParsedCrontab) -> Findings:
     """Report scheduled lines that only ask, unless they use the answer for more than a guard."""
-    lines, entries = {line.entry.number: line for line in crontab.guarded}, []
+    lines, entries = {line.number: line for line in crontab.guarded}, []
     for line in lines.values():
         with contextlib.suppress(UnresolvableCronLineError, ValueError):
             # One guard is enough for a finding, and analyzing each of a long line's would take minutes.
@@ -40,29 +48,32 @@ def check_asking_lines(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
         corrected = claiming_entry(crontab, line, guarded.ask_reason)
         remedy = f"write line {guarded.number} as: {corrected.line}" if corrected else advice.remedy
         summary = f"this line only asks who leads, because {advice.cause}"
-        yield CrontabFinding(INFO, CODE, guarded.number, summary, ASKING_IMPACT, remedy)
+        yield DoctorFinding(INFO, CODE, summary, ASKING_IMPACT, remedy, number=guarded.number)
 
 
-def check_guards_in_scripts(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report scheduled lines without a guard whose script calls `leader is-leader`."""
-    for line in crontab.lines:
-        if line.entry.schedule and (guard := find_script_guard(line)):
-            entry, leader = line.entry, crontab.host.program or "leader"
-            command = entry.line[entry.start :]
-            is_compound = line.script and any(each.operator for each in line.script.tree.pipelines)
-            job = "{ COMMANDS; }" if is_compound else command
-            summary = "this line only asks who leads, because its guard is inside a script"
-            remedy = (
-                "if the script does nothing on followers, guard the line as well: "
-                f"{entry.line[: entry.start]}{leader} {guard} && {job}"
-            )
-            yield CrontabFinding(INFO, CODE, entry.number, summary, ASKING_IMPACT, remedy)
+@rule(Scope.LINES, is_advisory=True)
+def check_guards_in_scripts(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report scheduled lines without a guard whose script calls `leader is-leader`.
+
+    The remedy quotes a single command. Several, as in `a; b`, need braces, or the guard would cover only a.
+    """
+    if line.entry.schedule and (guard := find_script_guard(line)):
+        entry, leader = line.entry, crontab.host.program or "leader"
+        command = entry.line[entry.start :]
+        is_compound = line.script and any(each.operator for each in line.script.tree.pipelines)
+        job = "{ COMMANDS; }" if is_compound else command
+        summary = "this line only asks who leads, because its guard is inside a script"
+        remedy = (
+            "if the script does nothing on followers, guard the line as well: "
+            f"{entry.line[: entry.start]}{leader} {guard} && {job}"
+        )
+        yield DoctorFinding(INFO, CODE, summary, ASKING_IMPACT, remedy)
 
 
 def find_script_guard(line: CrontabLine) -> str:
     """Return `is-leader [ELECTION]` if a line without a guard runs a script with that call, or else ""."""
     for command in local_commands(line.script) if line.script and not line.is_guarded else ():
-        for program in list(started_programs(command))[-1:]:
+        for program in list(started_programs(command))[-1:]:  # /srv/job.sh in `nice -n 5 /srv/job.sh`
             # A shell's last argument is taken for its script, as in `bash -e /srv/job.sh`.
             path = Path((command.words[-1] if program_name(program) in SHELLS else program).text)
             with contextlib.suppress(OSError, ValueError):
@@ -70,6 +81,3 @@ def find_script_guard(line: CrontabLine) -> str:
                 if path.name != "leader" and (match := SCRIPT_GUARD.search(text)):
                     return f"is-leader {(match[1] or b'').decode()}".rstrip()
     return ""
-
-
-RULES = (check_asking_lines, check_guards_in_scripts)

@@ -8,12 +8,23 @@ from itertools import takewhile
 from leader.base.durations import HOUR_MS, MINUTE_MS
 from leader.base.paths import choose_client_socket
 from leader.base.shell_parser import SimpleShellCommand, TextEdit
-from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
+from leader.doctor import (
+    CRITICAL,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.rule import (
+    Scope,
+    all_commands,
+    commands_in,
+    rule,
+)
 from leader.guards.exit_code_rules import TESTS
 from leader.jobs.crontab.acceptance import ignores_malformed_file, malformed_lines
 from leader.jobs.crontab.crontab_file import CrontabFile
 from leader.jobs.crontab.dialects import CronDialect, fires_within, schedules_overlap
-from leader.jobs.crontab.guarded_lines import ASSIGNMENT, command_name, local_commands, simple_commands
+from leader.jobs.crontab.guarded_lines import ASSIGNMENT, command_name, local_commands
 from leader.jobs.crontab.parser import CrontabLine, IndexedJobLine, JobIndex, ParsedCrontab
 
 CODE = "crontab-same-job"
@@ -24,25 +35,21 @@ SLEEP_DURATION = re.compile(r"(\d{1,9}(?:\.\d+)?)([smh]?)")
 SLEEP_UNITS_MS = {"": 1000, "s": 1000, "m": MINUTE_MS, "h": HOUR_MS}
 
 
-def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_duplicate_jobs(crontab: ParsedCrontab) -> Findings:
     """Report lines that seem to share a job name by mistake.
 
     One job may have several lines on purpose, such as a full backup on Sundays and a small one on other days.
     So lines at different times are reported only if both their files and their commands differ.
     """
+    # A file that cron ignores is compared only with itself.
     index: JobIndex = {} if crontab.host.jobs is None or _is_ignored(crontab) else crontab.host.jobs
     for line in crontab.guarded:
-        entry = replace(line.entry, user=line.entry.user or crontab.owner)
-        sleeps = _sleeps_before_guard(line)
-        delay_ms, command = _total_sleep_ms(sleeps), tuple(_command_words(line, sleeps))
-        always_claims = (
-            crontab.host.may_claim(entry.user) and delay_ms is not None and not _is_conditional(line)
-        )
-        for key, gap_ms, edits in _jobs(line, entry.user):
-            indexed = IndexedJobLine(crontab.name, entry, gap_ms, delay_ms or 0, command, always_claims)
+        for key, indexed, edits in _jobs(crontab, line):
             earlier = index.setdefault(key, [])
             if finding := _find_conflict(indexed, earlier, crontab.host.cron):
-                yield replace(finding, remedy=finding.remedy + ("" if edits else RENAME), edits=edits)
+                remedy = finding.remedy if edits else finding.remedy + RENAME
+                yield replace(finding, remedy=remedy, edits=edits, number=line.number)
             # Only a conflict of commands or sleeps ends the search, so thousands of copies of one line would
             # all be compared with each other.
             is_copy = finding is not None and not (finding.severity is CRITICAL and finding.blocks_start)
@@ -52,9 +59,14 @@ def check_duplicate_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
 
 def _find_conflict(
     line: IndexedJobLine, earlier: Sequence[IndexedJobLine], cron: CronDialect
-) -> CrontabFinding | None:
-    """Return the most serious conflict with an earlier line. The caller completes its remedy."""
-    number, found = line.entry.number, None
+) -> DoctorFinding | None:
+    """Return the most serious conflict with an earlier line. The caller completes its remedy.
+
+    Two lines that are due together surely lose a run in two cases, which end the search:
+    - `leader once a -- x` and `sleep 5; leader once a -- x`: the second call is within the gap of the first.
+    - `leader once a -- x` and `leader once a -- y`: only one of the two commands starts.
+    """
+    found = None
     for other in earlier:
         if _is_same_line(line, other):
             continue
@@ -64,13 +76,13 @@ def _find_conflict(
             impact = "the two calls count as one run, so the later one is skipped"
             remedy = "give both lines a gap that is shorter than the time between their calls, or "
             if _are_due_together(line, other, cron):
-                return CrontabFinding(CRITICAL, CODE, number, summary, impact, remedy)
-            found = found or CrontabFinding(WARNING, CODE, number, summary, impact, remedy)
+                return DoctorFinding(CRITICAL, CODE, summary, impact, remedy)
+            found = found or DoctorFinding(WARNING, CODE, summary, impact, remedy)
         elif has_same_delay and line.command != other.command and _are_due_together(line, other, cron):
             summary = f"{_location(other, line)} has the same job name and time, but another command"
             impact = "each run starts only one of the two commands, by chance"
             remedy = "delete the old line if a deploy has left it behind; to run both, "
-            return CrontabFinding(CRITICAL, CODE, number, summary, impact, remedy)
+            return DoctorFinding(CRITICAL, CODE, summary, impact, remedy)
         if (finding := _check_pair(line, other, cron)) and (not found or finding.severity is CRITICAL):
             found = finding
     return found
@@ -105,19 +117,19 @@ def _calls_overlap(line: IndexedJobLine, other: IndexedJobLine) -> bool:
     )
 
 
-def _check_pair(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> CrontabFinding | None:
+def _check_pair(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> DoctorFinding | None:
     if _calls_overlap(line, other):
         summary = f"this is the same job as in {_location(other, line)}, at the same time"
         impact = "only one of the two runs each time"
         if (name := _differing_variable(line, other, cron)) and _are_due_together(line, other, cron):
             summary += f", but with another {name}"
-            return CrontabFinding(CRITICAL, CODE, line.entry.number, summary, impact, blocks_start=False)
+            return DoctorFinding(CRITICAL, CODE, summary, impact, blocks_start=False)
     elif line.file != other.file and line.command != other.command:
         summary = f"{_location(other, line)} has the same job name, but another command"
         impact = "they share one history, so a success of one resolves a failure of the other"
     else:
         return None
-    return CrontabFinding(WARNING, CODE, line.entry.number, summary, impact)
+    return DoctorFinding(WARNING, CODE, summary, impact)
 
 
 def _location(line: IndexedJobLine, seen_from: IndexedJobLine) -> str:
@@ -152,8 +164,7 @@ def _is_conditional(line: CrontabLine) -> bool:
     script = line.script
     if line.job or script is None:
         return False
-    commands = (command for command, _ in simple_commands(script.tree))
-    before = takewhile(lambda command: id(command) not in script.calls, commands)
+    before = takewhile(lambda command: id(command) not in script.calls, commands_in(*script.tree.pipelines))
     return any(command_name(command) in TESTS for command in before)
 
 
@@ -183,31 +194,41 @@ def _total_sleep_ms(sleeps: Sequence[SimpleShellCommand]) -> int | None:
 
 
 def _command_words(line: CrontabLine, sleeps: Sequence[SimpleShellCommand]) -> Iterator[str]:
-    """Yield a line's words and redirections, without its guard, `LEADER_*` settings, comment and `sleeps`."""
+    """Yield a line's words and redirections, without its guard, `LEADER_*` settings, comment and `sleeps`.
+
+    So `leader once a -- dump > f` and `LEADER_RETRIES=2 leader once a -c 'dump > f'` have the same command.
+    """
     if line.script is None:
         yield from line.entry.line[line.entry.start :].split()
         return
-    for script in line.script.all_scripts():
-        for command, _ in simple_commands(script.tree):
-            if any(command is sleep for sleep in sleeps):
-                continue
-            call = script.calls.get(id(command))  # what it wraps is a script of its own
-            words = call.before if call else command.words
-            if nested := script.nested.get(id(command)):  # so is the argument of `sh -c`
-                words = [word for word in words if word.text != nested.text.text]
-            yield from (word.text for word in words if not word.raw.startswith("LEADER_"))
-            yield from command.redirects
+    for script, command in all_commands(line.script):
+        if any(command is sleep for sleep in sleeps):
+            continue
+        call = script.calls.get(id(command))  # what it wraps is a script of its own
+        words = call.before if call else command.words
+        if nested := script.nested.get(id(command)):  # so is the argument of `sh -c`
+            words = [word for word in words if word.text != nested.text.text]
+        yield from (word.text for word in words if not word.raw.startswith("LEADER_"))
+        yield from command.redirects
 
 
-def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, tuple[TextEdit, ...]]]:
-    """Yield the identity and gap of each job in a line, and edits that would rename the job.
+def _jobs(
+    crontab: ParsedCrontab, line: CrontabLine
+) -> Iterator[tuple[tuple[str, ...], IndexedJobLine, tuple[TextEdit, ...]]]:
+    """Yield the identity of each job in a line, what to compare it by, and edits that would rename it.
 
     The identity includes the socket, since one machine may have agents of several clusters.
     """
+    entry, sleeps = replace(line.entry, user=line.entry.user or crontab.owner), _sleeps_before_guard(line)
+    delay_ms, command = _total_sleep_ms(sleeps), tuple(_command_words(line, sleeps))
+    always_claims = crontab.host.may_claim(entry.user) and delay_ms is not None and not _is_conditional(line)
+    indexed = IndexedJobLine(crontab.name, entry, 0, delay_ms or 0, command, always_claims)
     if line.job:
         if not line.job.error:
             key = (*line.job.names, line.job.values["--election"], line.job.values["--socket"])
-            yield key if line.assignments.get("LEADER_JOB") else (*key, user), line.job.gap_ms, ()
+            # Two users' lines are one job only if both choose its name.
+            key = key if line.assignments.get("LEADER_JOB") else (*key, entry.user)
+            yield key, replace(indexed, gap_ms=line.job.gap_ms), ()
         return
     for script, call in line.calls:
         if call.name != "once" or not call.parsed.names:
@@ -215,9 +236,7 @@ def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, 
         word = next(word for word in call.own_arguments if word.text == call.parsed.names[0])
         variables = {**line.entry.settings, **line.assignments}
         key = (word.text, call.election, choose_client_socket(variables, call.parsed.values.get("--socket")))
-        if word.is_expanded:  # the name may differ if the variables do
+        if word.is_expanded:  # `leader once backup-$TENANT` may be another job if the variables differ
             key = (*key, *variables.values())
-        yield key, call.parsed.gap_ms, (script.text.insert_after(word.end, f"-{line.entry.number}"),)
-
-
-RULES = (check_duplicate_jobs,)
+        rename = script.text.insert_after(word.end, f"-{line.number}")
+        yield key, replace(indexed, gap_ms=call.parsed.gap_ms), (rename,)

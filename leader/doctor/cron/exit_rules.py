@@ -8,14 +8,24 @@ from leader.base.shell_parser import (
     CompoundShellCommand,
     ShellCommandList,
     ShellPipeline,
-    SimpleShellCommand,
     TextEdit,
 )
-from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
-from leader.doctor.cron.result_rules import HIDDEN_FAILURE
+from leader.doctor import (
+    INFO,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.result_rules import HIDDEN_FAILURE, recorded_scripts
+from leader.doctor.cron.rule import (
+    Scope,
+    all_commands,
+    commands_in,
+    rule,
+)
 from leader.guards.exit_code_rules import EXITS_ON_ERROR, TESTS
-from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, program_words, simple_commands
-from leader.jobs.crontab.parser import ParsedCrontab
+from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, program_words
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
 CODE = "crontab-exit-code"
 FOLLOW_UP_PROGRAMS = {
@@ -35,77 +45,75 @@ CURL_CAN_FAIL = re.compile(
 """Matches --fail, also among short options, a file that may contain it, and a URL of another protocol."""
 
 
-def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True)
+def check_cronic(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs under cronic, which prints a failure and exits 0. chronic passes the exit code on."""
-    for line in crontab.guarded:
-        edits = tuple(
-            script.text.replace_range(word.start, word.end, "chronic")
-            for _, root in line.job_scripts
-            for script in root.all_scripts()
-            for command, _ in simple_commands(script.tree)
-            for word in program_words(command, {"cronic"})[:1]
-        )
-        if edits:
-            is_installed = crontab.host.has_program("chronic", crontab.path(line.entry))
-            remedy = "" if is_installed else "install moreutils on every node, and "
-            summary = "cronic hides the exit code of the job"
-            yield CrontabFinding(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+    edits = tuple(
+        script.text.replace_range(word.start, word.end, "chronic")
+        for _, root in line.job_scripts
+        for script, command in all_commands(root)
+        for word in program_words(command, {"cronic"})[:1]
+    )
+    if edits:
+        is_installed = crontab.host.has_program("chronic", crontab.path(line.entry))
+        remedy = "" if is_installed else "install moreutils on every node, and "
+        summary = "cronic hides the exit code of the job"
+        yield DoctorFinding(WARNING, CODE, summary, HIDDEN_FAILURE, remedy, edits)
 
 
-def check_curl(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report jobs whose only work is a curl without --fail.
-
-    Beside another program, curl may only report to a monitor, or that program may check the response.
-    """
-    for line in crontab.guarded:
-        for _, root in line.job_scripts:
-            requests = [
-                program_words(command, {"curl"})
-                for script in root.all_scripts()
-                for command, _ in simple_commands(script.tree)
-                if id(command) not in script.nested
-                and command_name(command) not in FOLLOW_UP_PROGRAMS | SHELL_SETUP
-            ]
-            can_fail = (any(CURL_CAN_FAIL.fullmatch(word.text) for word in words) for words in requests)
-            if all(requests) and not all(can_fail):
-                summary = "curl without --fail exits 0 when the server answers with an error, such as 500"
-                remedy = "add --fail, as in: curl --fail --silent --show-error URL"
-                yield CrontabFinding(
-                    INFO, "crontab-http-error", line.entry.number, summary, HIDDEN_FAILURE, remedy
-                )
-
-
-def check_follow_ups(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True)
+def check_follow_ups(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs whose result is that of a follow-up command, as in `job || echo failed` or `job; rm x`."""
-    for line in crontab.guarded:
-        for _, script in line.job_scripts:
-            for program, operator, edits in _hidden_results(script, script.tree):
-                summary = f"the command after {operator} hides the exit code of {program}"
-                remedy = "" if edits else "keep the exit code, as in: JOB; code=$?; OTHER; exit $code"
-                yield CrontabFinding(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+    for _, script in line.job_scripts:
+        for program, operator, edits in _hidden_results(script, script.tree):
+            summary = f"the command after {operator} hides the exit code of {program}"
+            remedy = "" if edits else "keep the exit code, as in: JOB; code=$?; OTHER; exit $code"
+            yield DoctorFinding(WARNING, CODE, summary, HIDDEN_FAILURE, remedy, edits)
 
 
-def check_sequences(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True)
+def check_sequences(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a job such as `renew; fine; notify`, whose result is only that of its last program.
 
     It is a note, because the later programs may be meant to run after a failure.
     """
-    for line in crontab.guarded:
-        scripts = (*root.all_scripts() for _, root in line.job_scripts)
-        programs = [*_unchecked_programs(script, script.tree) for script in scripts]
-        if programs:
-            summary = f"the command after ; hides the exit code of {', '.join(dict.fromkeys(programs))}"
-            remedy = "join the commands with &&, or give each its own line; add || true if one may fail"
-            yield CrontabFinding(INFO, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy)
+    programs = [*_unchecked_programs(script, script.tree) for _, script in recorded_scripts(line)]
+    if programs:
+        summary = f"the command after ; hides the exit code of {', '.join(dict.fromkeys(programs))}"
+        remedy = "join the commands with &&, or give each its own line; add || true if one may fail"
+        yield DoctorFinding(INFO, CODE, summary, HIDDEN_FAILURE, remedy)
+
+
+@rule(Scope.GUARDED, is_advisory=True)
+def check_curl(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report jobs whose only work is a curl without --fail.
+
+    Beside another program, curl may only report to a monitor, or that program may check the response.
+    """
+    for _, root in line.job_scripts:
+        # One entry for each command that does work. It is empty unless that command is curl.
+        requests = [
+            program_words(command, {"curl"})
+            for script, command in all_commands(root)
+            if id(command) not in script.nested
+            and command_name(command) not in FOLLOW_UP_PROGRAMS | SHELL_SETUP
+        ]
+        can_fail = (any(CURL_CAN_FAIL.fullmatch(word.text) for word in words) for words in requests)
+        if all(requests) and not all(can_fail):
+            summary = "curl without --fail exits 0 when the server answers with an error, such as 500"
+            remedy = "add --fail, as in: curl --fail --silent --show-error URL"
+            yield DoctorFinding(INFO, "crontab-http-error", summary, HIDDEN_FAILURE, remedy)
 
 
 def _unchecked_programs(script: ParsedShellLine, commands: ShellCommandList) -> Iterator[str]:
-    """Yield each program that is followed by `;`, and later by another program."""
-    text = script.text.text
-    if script.stops_on_error or EXITS_ON_ERROR.search(text) or EXIT_CODE_VARIABLE.search(text):
+    """Yield each program that is followed by `;`, and later by another program.
+
+    In `a && b; c; echo done`, these are a and b. The failure of c is left to `check_follow_ups`.
+    """
+    if _stops_on_error(script) or EXIT_CODE_VARIABLE.search(script.text.text):
         return
     last_job = max((index for index, each in enumerate(commands.pipelines) if _job_program(each)), default=0)
-    unchecked: list[str] = []
+    unchecked: list[str] = []  # the programs of the current chain of &&
     for index, pipeline in enumerate(commands.pipelines):
         group = pipeline.parts[-1]
         if isinstance(group, CompoundShellCommand) and group.kind in ("{", "("):
@@ -127,12 +135,12 @@ def _hidden_results(
     pipelines = commands.pipelines
     index = _last_job_index(pipelines)
     job, follow_ups = pipelines[index], pipelines[index + 1 :]
-    if program := _job_program(job):
-        stops_on_error = script.stops_on_error or bool(EXITS_ON_ERROR.search(script.text.text))
-        if hiding := _hiding_pipeline(pipelines[index:], stops_on_error=stops_on_error):
-            edits = _keep_exit_code(script, commands, hiding) if may_exit else ()
-            yield program, hiding.operator.replace("\n", ";"), edits
-            return
+    program = _job_program(job)
+    if program and (hiding := _hiding_pipeline(pipelines[index:], stops_on_error=_stops_on_error(script))):
+        edits = _keep_exit_code(script, commands, hiding) if may_exit else ()
+        yield program, hiding.operator.replace("\n", ";"), edits
+        return
+    # The job's exit code gets out. But the job may hide one inside, as `sh -c 'a || echo failed'` does.
     last = job.parts[-1]
     if inner := script.nested.get(id(last)):
         yield from _hidden_results(inner, inner.tree)
@@ -153,17 +161,17 @@ def _hidden_condition(command: CompoundShellCommand) -> Iterator[tuple[str, str,
         yield program, "then", ()
 
 
-def _commands(pipeline: ShellPipeline) -> list[SimpleShellCommand]:
-    return [command for command, _ in simple_commands(ShellCommandList([pipeline]))]
+def _stops_on_error(script: ParsedShellLine) -> bool:
+    return script.stops_on_error or EXITS_ON_ERROR.search(script.text.text) is not None
 
 
 def _is_test(pipeline: ShellPipeline) -> bool:
-    return any(command_name(command) in TESTS for command in _commands(pipeline)[-1:])
+    return any(command_name(command) in TESTS for command in commands_in(pipeline)[-1:])
 
 
 def _job_program(pipeline: ShellPipeline) -> str:
     """Return the first program in a pipeline whose failure would be the job's, or "" if there is none."""
-    names = [command_name(command) for command in _commands(pipeline)]
+    names = [command_name(command) for command in commands_in(pipeline)]
     if _is_test(pipeline) or EXPLICIT_RESULTS.intersection(names):
         return ""
     return next((name for name in names if name not in FOLLOW_UP_PROGRAMS | SHELL_SETUP | TESTS), "")
@@ -185,7 +193,7 @@ def _is_follow_up(pipeline: ShellPipeline, *, follows_job: bool) -> bool:
     An HTTP request reports to a monitor if it follows another program's job. Otherwise it is the job.
     """
     programs = FOLLOW_UP_PROGRAMS | TESTS | (HTTP_CLIENTS if follows_job else set())
-    for command in _commands(pipeline):
+    for command in commands_in(pipeline):
         name = command_name(command)
         reads_exit_code = any(EXIT_CODE_VARIABLE.search(word.raw) for word in command.words)
         if name in EXPLICIT_RESULTS or not (name in programs or reads_exit_code):
@@ -194,7 +202,12 @@ def _is_follow_up(pipeline: ShellPipeline, *, follows_job: bool) -> bool:
 
 
 def _hiding_pipeline(pipelines: list[ShellPipeline], *, stops_on_error: bool) -> ShellPipeline | None:
-    """Return the pipeline whose operator leads from a failure of the first one to a certain exit code 0."""
+    """Return the pipeline whose operator leads from a failure of the first one to a certain exit code 0.
+
+    It assumes that the job has failed, that follow-ups succeed and that a test can go either way, and tracks
+    which exit codes are then possible. `job || echo failed` ends with 0. In `job && echo ok`, the echo is
+    skipped, so the failure remains. `job || [ $? = 24 ]` may end with either.
+    """
     hiding, may_fail, may_succeed = None, True, False
     for previous, pipeline in pairwise(pipelines):
         operator, is_test = previous.operator, _is_test(pipeline)
@@ -212,7 +225,11 @@ def _hiding_pipeline(pipelines: list[ShellPipeline], *, stops_on_error: bool) ->
 def _keep_exit_code(
     script: ParsedShellLine, commands: ShellCommandList, hiding: ShellPipeline
 ) -> tuple[TextEdit, ...]:
-    """Return edits that keep the commands after `hiding`, but make the line fail if that pipeline fails."""
+    """Return edits that keep the commands after `hiding`, but make the line fail if that pipeline fails.
+
+    `job || echo failed` becomes `job || { echo failed; exit 1; }`, and `job; rm x` becomes
+    `job; code=$?; rm x; exit $code`. There are no edits if they could change what else the line does.
+    """
     text = script.text
     split = commands.pipelines.index(hiding) + 1
     earlier, later = commands.pipelines[:split], commands.pipelines[split:]
@@ -224,6 +241,7 @@ def _keep_exit_code(
             return ()  # an exit would skip the other commands
         first, *piped = later[0].parts
         if isinstance(first, CompoundShellCommand) and first.kind in ("{", "(") and not piped:
+            # `job || { a; b; }` has its braces already.
             return (text.insert_after(first.lists[0].end, "; exit 1"),)
         return text.replace_range(*operator.span(), "|| { "), text.insert_after(commands.end, "; exit 1; }")
     # Only the next pipeline gets the job's exit code in $?.
@@ -237,6 +255,3 @@ def _keep_exit_code(
         *(text.replace_range(*use.span(), "${code}") for use in uses),
         text.insert_after(commands.end, "; exit $code"),
     )
-
-
-RULES = (check_cronic, check_follow_ups, check_sequences, check_curl)

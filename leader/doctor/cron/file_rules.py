@@ -4,12 +4,23 @@ import codecs
 import re
 import shlex
 import stat
-from collections.abc import Iterator
+from functools import partial
 from pathlib import PurePath
 
-from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
-from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding, missing_program_severity
+from leader.doctor import (
+    CRITICAL,
+    THIS_NODE,
+    WARNING,
+    DoctorFinding,
+    Findings,
+    ProblemKey,
+)
+from leader.doctor.cron.rule import (
+    Scope,
+    missing_program_severity,
+    rule,
+)
 from leader.doctor.cron.shell_rules import BASH_BUILTINS
 from leader.doctor.schedule_spelling import spelling_hint
 from leader.guards.start import BUILT_IN
@@ -36,11 +47,12 @@ from leader.jobs.crontab.parser import (
     CrontabLine,
     ParsedCrontab,
 )
-from leader.jobs.crontab.syntax import BAD_OPTION, CronEntry, InvalidCrontabLine
+from leader.jobs.crontab.syntax import CronEntry, InvalidCrontabLine
+from leader.problems.kinds import ProblemKind
 
 COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")
-PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
-"""The schedule field syntax that every cron supports."""
+SUFFIX = re.compile(r"[^\w*,/-].*")
+"""The rest of a schedule field, from the first character that not every cron supports."""
 KNOWN_COMMANDS = {
     *BUILT_IN,
     *BASH_BUILTINS,
@@ -57,59 +69,58 @@ KNOWN_COMMANDS = {
 ENCODING_REMEDY = "save it as UTF-8 without a byte-order mark, with LF at line ends"
 
 
-def check_encoding(content: bytes, cron: CronDialect, name: str) -> Iterator[CrontabFinding]:
+def check_encoding(content: bytes, cron: CronDialect, name: str) -> Findings:
     """Report encodings and line endings that cron misreads."""
+    finding, remedy = partial(DoctorFinding, CRITICAL, "crontab-encoding"), ENCODING_REMEDY
     if content.startswith(UTF16_MARKS):
-        yield _encoding_finding(0, "it is saved as UTF-16", f"{cron.name} cannot read that")
+        yield finding("it is saved as UTF-16", f"{cron.name} cannot read that", remedy)
         return
     if content.startswith(codecs.BOM_UTF8):
-        yield _encoding_finding(
-            1, "it starts with a byte-order mark", f"{cron.name} treats it as part of the line"
-        )
+        impact = f"{cron.name} treats it as part of the line"
+        yield finding("it starts with a byte-order mark", impact, remedy, number=1)
     if has_cr_line_endings(content):
-        remedy = rf"{ENCODING_REMEDY}: sed -i 's/\r/\n/g' {shlex.quote(name)}"
-        yield _encoding_finding(0, "its lines end with CR", "cron reads the whole file as one line", remedy)
+        remedy += rf": sed -i 's/\r/\n/g' {shlex.quote(name)}"
+        yield finding("its lines end with CR", "cron reads the whole file as one line", remedy)
     elif b"\r\n" in content:
         number = content[: content.index(b"\r\n")].count(b"\n") + 1
         impact = "cron keeps the CR in each command and blank line"
-        remedy = rf"{ENCODING_REMEDY}: sed -i 's/\r$//' {shlex.quote(name)}"
-        yield _encoding_finding(number, "its lines end with CR LF", impact, remedy)
+        remedy += rf": sed -i 's/\r$//' {shlex.quote(name)}"
+        yield finding("its lines end with CR LF", impact, remedy, number=number)
 
 
-def _encoding_finding(
-    number: int, summary: str, impact: str, remedy: str = ENCODING_REMEDY
-) -> CrontabFinding:
-    return CrontabFinding(CRITICAL, "crontab-encoding", number, summary, impact, remedy)
-
-
-def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_daemon(crontab: ParsedCrontab) -> Findings:
     """Report that the cron daemon is not running although the crontab has leader-only jobs."""
     if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
         summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
         remedy = "install and start cron: systemctl enable --now cron (or crond, or cronie)"
-        yield CrontabFinding(CRITICAL, "crontab-no-cron", 0, summary, impact, remedy)
+        cron_down = ProblemKey(ProblemKind.CRON_DOWN, node=THIS_NODE)
+        yield DoctorFinding(CRITICAL, "crontab-no-cron", summary, impact, remedy, restates=[cron_down])
 
 
-def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE, needs_system_cron=True)
+def check_file_name(crontab: ParsedCrontab) -> Findings:
     """Report a crontab that cron ignores because of its name, or because it is in another cron's spool."""
     path, cron = PurePath(crontab.name), crontab.host.cron
     impact = "so no job in it ever starts"
     if crontab_user(crontab.name) and not has_valid_name(crontab.name, crontab.host):
         summary = f"{cron.name} does not read {path.parent}"
-        remedy = f"install it with crontab(1): {shlex.join(['crontab', '-u', path.name, crontab.name])}"
-        yield CrontabFinding(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
+        yield DoctorFinding(CRITICAL, "crontab-ignored-name", summary, impact, _install_remedy(crontab))
     elif path.parent.name == "cron.d" and not cron.files.fullmatch(path.name):
-        valid_name = "".join(
-            character if character in NAME_CHARACTERS - {"."} else "-" for character in path.name
-        )
+        valid_name = re.sub(r"[^\w-]", "-", path.name, flags=re.ASCII)  # app.cron becomes app-cron
         can_rename = cron.files.fullmatch(valid_name)
         remedy = f"rename it: {path.with_name(valid_name)}" if can_rename else "use the crontab of a user"
         summary = f"{cron.name} reads no file of this name in cron.d"
-        yield CrontabFinding(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
+        yield DoctorFinding(CRITICAL, "crontab-ignored-name", summary, impact, remedy)
 
 
-def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report a system crontab that is not owned by root or is writable by others."""
+@rule(Scope.FILE, needs_system_cron=True)
+def check_permissions(crontab: ParsedCrontab) -> Findings:
+    """Report a system crontab that is not owned by root or is writable by others.
+
+    A draft in a directory named cron.d, as in a checkout, only gets a warning about its mode: a deploy may
+    copy that mode, but sets the owner.
+    """
     path, cron = PurePath(crontab.name), crontab.host.cron
     is_installed = crontab_owner(crontab.name) is SYSTEM
     if crontab.file is None or not (is_installed or path.parent.name == "cron.d") or not cron.forbidden_mode:
@@ -118,100 +129,91 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     impact = f"{cron.name} ignores such a system crontab"
     if mode & cron.forbidden_mode:
         severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {shlex.quote(crontab.name)}"
-        yield CrontabFinding(severity, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
+        yield DoctorFinding(severity, "crontab-permissions", f"its mode is {mode:o}", impact, remedy)
     elif crontab.file.st_uid != 0 and is_installed:
         remedy = f"chown root {shlex.quote(crontab.name)}"
-        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, "root does not own it", impact, remedy)
+        yield DoctorFinding(CRITICAL, "crontab-permissions", "root does not own it", impact, remedy)
 
 
-def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE, needs_system_cron=True)
+def check_spool_permissions(crontab: ParsedCrontab) -> Findings:
     """Report a user's crontab that was copied into the spool directory with the wrong mode or owner."""
     cron = crontab.host.cron
     if crontab.file is None or not crontab_user(crontab.name):
         return
-    mode = stat.S_IMODE(crontab.file.st_mode)
-    command = shlex.join(["crontab", "-u", PurePath(crontab.name).name, crontab.name])
-    remedy = f"install it with crontab(1): {command}"
+    mode, remedy = stat.S_IMODE(crontab.file.st_mode), _install_remedy(crontab)
     if cron.spool_mode and mode != cron.spool_mode:
         impact = f"{cron.name} ignores a user's crontab unless its mode is {cron.spool_mode:o}"
-        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
+        yield DoctorFinding(CRITICAL, "crontab-permissions", f"its mode is {mode:o}", impact, remedy)
     elif not has_valid_owner_and_mode(crontab.name, crontab.file, cron, crontab.host.root):
         summary = f"it belongs to uid {crontab.file.st_uid}, and its mode is {mode:o}"
         impact = f"{cron.name} ignores such a crontab"
-        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
+        yield DoctorFinding(CRITICAL, "crontab-permissions", summary, impact, remedy)
 
 
-def check_links(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+def _install_remedy(crontab: ParsedCrontab) -> str:
+    command = shlex.join(["crontab", "-u", PurePath(crontab.name).name, crontab.name])
+    return f"install it with crontab(1): {command}"
+
+
+@rule(Scope.FILE)
+def check_links(crontab: ParsedCrontab) -> Findings:
     """Report an installed crontab that cron ignores because of a symbolic or hard link."""
     cron = crontab.host.cron
     if crontab.file and (summary := link_problem(crontab.name, crontab.file, cron, crontab.host.root)):
         impact = f"{cron.name} ignores such a crontab"
         remedy = "replace it with a copy that has the same owner and mode"
-        yield CrontabFinding(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
+        yield DoctorFinding(CRITICAL, "crontab-permissions", summary, impact, remedy)
 
 
-def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_final_newline(crontab: ParsedCrontab) -> Findings:
     """Report a missing newline at the end of the file."""
-    last = crontab.text.rpartition("\n")[2].strip(" \t")
+    last, number = crontab.text.rpartition("\n")[2].strip(" \t"), crontab.text.count("\n") + 1
     if last and last[0] != "#" and crontab.host.cron.needs_final_newline:
-        summary, remedy = "the last line has no newline at its end", "add a newline at the end of the file"
-        yield CrontabFinding(
-            CRITICAL,
-            "crontab-no-newline",
-            crontab.text.count("\n") + 1,
-            summary,
-            crontab.error_impact,
-            remedy,
-        )
+        summary, impact = "the last line has no newline at its end", crontab.error_impact
+        remedy = "add a newline at the end of the file"
+        yield DoctorFinding(CRITICAL, "crontab-no-newline", summary, impact, remedy, number=number)
 
 
-def check_length(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report files and commands that exceed cron's length limits."""
-    cron, count = crontab.host.cron, crontab.text.count("\n")
-    if 0 < cron.max_lines < count:
-        summary = f"the file has {count} lines, more than {cron.max_lines}"
+@rule(Scope.FILE)
+def check_file_length(crontab: ParsedCrontab) -> Findings:
+    """Report a file with more lines than cron reads."""
+    limit, count = crontab.host.cron.max_lines, crontab.text.count("\n")
+    if 0 < limit < count:
+        summary, impact = f"the file has {count} lines, more than {limit}", crontab.error_impact
         remedy = "spread them over several files"
-        yield CrontabFinding(
-            CRITICAL, "crontab-too-long", cron.max_lines + 1, summary, crontab.error_impact, remedy
-        )
-    for line in crontab.lines:
-        if crontab.is_too_long(line.entry):
-            summary = f"the command has more than {cron.max_command_bytes} bytes"
-            remedy = "put the command into a script, and call that"
-            yield CrontabFinding(
-                CRITICAL, "crontab-too-long", line.entry.number, summary, crontab.error_impact, remedy
-            )
+        yield DoctorFinding(CRITICAL, "crontab-too-long", summary, impact, remedy, number=limit + 1)
 
 
-def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.LINES)
+def check_command_length(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report a command that is longer than cron accepts."""
+    if crontab.is_too_long(line.entry):
+        summary = f"the command has more than {crontab.host.cron.max_command_bytes} bytes"
+        remedy = "put the command into a script, and call that"
+        yield DoctorFinding(CRITICAL, "crontab-too-long", summary, crontab.error_impact, remedy)
+
+
+@rule(Scope.FILE)
+def check_invalid_lines(crontab: ParsedCrontab) -> Findings:
     """Report lines that cron cannot parse."""
-    for invalid in crontab.crontab.invalid if crontab.host.cron.ignored_on_error else ():
-        pasted = tuple(
-            TextEdit(match.start(), match.end(), PASTED_CHARACTERS[match.group()])
-            for match in PASTED_CHARACTER.finditer(invalid.line)
-        )
-        code = (
-            "crontab-character"
-            if pasted
-            else "crontab-schedule"
-            if invalid.is_schedule
-            else "crontab-unreadable"
-        )
-        summary = f"{crontab.host.cron.name} cannot read this line: {invalid.reason}"
-        yield CrontabFinding(
-            CRITICAL,
-            code,
-            invalid.number,
-            summary,
-            crontab.error_impact,
-            "" if pasted else _syntax_hint(invalid, crontab),
-            pasted,
-        )
+    cron = crontab.host.cron
+    for invalid in crontab.crontab.invalid if cron.ignored_on_error else ():
+        pasted = PASTED_CHARACTER.finditer(invalid.line)
+        if edits := [TextEdit(*match.span(), PASTED_CHARACTERS[match[0]]) for match in pasted]:
+            code, remedy = "crontab-character", ""
+        else:
+            code = "crontab-schedule" if invalid.is_schedule else "crontab-unreadable"
+            remedy = _syntax_hint(invalid, crontab)
+        summary, impact = f"{cron.name} cannot read this line: {invalid.reason}", crontab.error_impact
+        yield DoctorFinding(CRITICAL, code, summary, impact, remedy, edits, number=invalid.number)
 
 
 def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
+    """Guess from its beginning what a line was meant to be, and say how cron wants that written."""
     text = invalid.line.strip()
-    if invalid.reason == BAD_OPTION:
+    if invalid.has_bad_option:
         return "write at most one -n before the command; a system crontab needs a user name before both"
     if re.match(r"export\s+\w+=", text):
         return "leave out the word export"
@@ -226,32 +228,34 @@ def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
     return "put a # in front of a comment, and join a continued command into one line"
 
 
-def check_schedule(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report schedules that never fire, or that lose some times to a reversed range such as `sat-sun`."""
-    cron = crontab.host.cron
-    for entry in (line.entry for line in crontab.checked_lines):
-        ranges = dict(empty_ranges(schedule_text(entry).split(), cron))
-        cause = f"{cron.name} reads {' and '.join(ranges)} as empty"
-        remedy = "; ".join(
-            f"write {text} as {working}, since Sunday at the end of a range must be 7"
-            if working
-            else f"put the lower value of {text} first, or split it into two ranges"
-            for text, working in ranges.items()
-        )
-        uncertain = [text for text, working in ranges.items() if working and cron.may_run_ranges_to_sunday]
-        if uncertain and _matches_once_repaired(entry, ranges, cron):
-            summary = f"some builds of {cron.name} read {' and '.join(uncertain)} as empty"
-            impact = "the job may not start on those days, and leader does not report that as a missed run"
-            yield CrontabFinding(WARNING, "crontab-schedule", entry.number, summary, impact, remedy)
-        elif entry.schedule and entry.schedule.is_empty:
-            summary = "its schedule never matches" + (f", because {cause}" if ranges else "")
-            remedy = remedy or "name a day of the month from 1 to 31"  # BusyBox accepts day 0
-            yield CrontabFinding(
-                CRITICAL, "crontab-never", entry.number, summary, "so the job never starts", remedy
-            )
-        elif ranges:
-            impact = "the job starts only at the schedule's other times"
-            yield CrontabFinding(CRITICAL, "crontab-schedule", entry.number, cause, impact, remedy)
+@rule(Scope.CHECKED)
+def check_schedule(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report schedules that never fire, or that lose some times to a reversed range such as `sat-sun`.
+
+    `ranges` maps each reversed range to its working form, if any: `sat-sun` to `6-7`, but `22-2` to "".
+    Some builds of cron accept a range to Sunday, so that is only a warning, unless the line can never fire.
+    """
+    cron, entry = crontab.host.cron, line.entry
+    ranges = dict(empty_ranges(schedule_text(entry).split(), cron))
+    cause = f"{cron.name} reads {' and '.join(ranges)} as empty"
+    remedy = "; ".join(
+        f"write {text} as {working}, since Sunday at the end of a range must be 7"
+        if working
+        else f"put the lower value of {text} first, or split it into two ranges"
+        for text, working in ranges.items()
+    )
+    uncertain = [text for text, working in ranges.items() if working and cron.may_run_ranges_to_sunday]
+    if uncertain and _matches_once_repaired(entry, ranges, cron):
+        summary = f"some builds of {cron.name} read {' and '.join(uncertain)} as empty"
+        impact = "the job may not start on those days, and leader does not report that as a missed run"
+        yield DoctorFinding(WARNING, "crontab-schedule", summary, impact, remedy)
+    elif entry.schedule and entry.schedule.is_empty:
+        summary = "its schedule never matches" + (f", because {cause}" if ranges else "")
+        remedy = remedy or "name a day of the month from 1 to 31"  # BusyBox accepts day 0
+        yield DoctorFinding(CRITICAL, "crontab-never", summary, "so the job never starts", remedy)
+    elif ranges:
+        impact = "the job starts only at the schedule's other times"
+        yield DoctorFinding(CRITICAL, "crontab-schedule", cause, impact, remedy)
 
 
 def _matches_once_repaired(entry: CronEntry, ranges: dict[str, str], cron: CronDialect) -> bool:
@@ -262,102 +266,88 @@ def _matches_once_repaired(entry: CronEntry, ranges: dict[str, str], cron: CronD
     return schedule is not None and not schedule.is_empty
 
 
-def check_field_suffix(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report schedule fields with a suffix that cron ignores."""
-    for line in crontab.checked_lines:
-        words = WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t"))
-        prefixes = [(word, PORTABLE_FIELD.match(word)) for word in words if not word.startswith("@")]
-        truncated = next(
-            ((word, prefix.group()) for word, prefix in prefixes if prefix and prefix.group() != word), None
-        )
-        if truncated and "~" not in truncated[0]:
-            summary = f"{crontab.host.cron.name} reads {truncated[1]!r} of {truncated[0]!r}"
-            impact = "it ignores the rest of the field"
-            remedy = f"write {truncated[1]}, or use different syntax"
-            yield CrontabFinding(WARNING, "crontab-schedule", line.entry.number, summary, impact, remedy)
+@rule(Scope.CHECKED)
+def check_field_suffix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report the first schedule field with a suffix that cron ignores, such as the `#2` of `5#2`."""
+    words = WHITESPACE.split(line.entry.line[: line.entry.user_at].strip(" \t"))
+    word = next((word for word in words if word[:1] != "@" and SUFFIX.search(word)), "")
+    if word and "~" not in word:  # `check_random_minutes` reports that
+        prefix = SUFFIX.sub("", word)
+        summary = f"{crontab.host.cron.name} reads {prefix!r} of {word!r}"
+        impact, remedy = "it ignores the rest of the field", f"write {prefix}, or use different syntax"
+        yield DoctorFinding(WARNING, "crontab-schedule", summary, impact, remedy)
 
 
-def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CHECKED)
+def check_sixth_field(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a sixth schedule field, which only other schedulers support."""
-    for line in crontab.checked_lines:
-        first = line.entry.line[line.entry.start :].partition(" ")[0]
-        if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
-            summary = f"the command begins with {first!r}, as if a schedule had six fields"
-            impact, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
-            yield CrontabFinding(CRITICAL, "crontab-schedule", line.entry.number, summary, impact, remedy)
+    first = line.entry.line[line.entry.start :].partition(" ")[0]
+    if re.fullmatch(r"\?|\d+(?:[,/-]\d+)*", first):
+        summary = f"the command begins with {first!r}, as if a schedule had six fields"
+        impact, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
+        yield DoctorFinding(CRITICAL, "crontab-schedule", summary, impact, remedy)
 
 
-def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CHECKED)
+def check_command_option(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report an option before the command, such as cronie's `-n`, that this cron passes to the shell."""
     cron = crontab.host.cron
-    for line in crontab.checked_lines if cron.ignored_on_error else ():
-        option = COMMAND_OPTION.match(line.entry.line, line.entry.start)
-        # Without a user, the option may be valid once the user is added.
-        if option and not line.lacks_user:
-            summary = f"{cron.name} has no option {option[1]}"
-            impact = "it passes the option to the shell, so the job does not run"
-            edit = TextEdit(*option.span(), "")
-            yield CrontabFinding(
-                CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=(edit,)
-            )
+    option = COMMAND_OPTION.match(line.entry.line, line.entry.start)
+    # Without a user, the option may be valid once the user is added.
+    if option and cron.ignored_on_error and not line.lacks_user:
+        summary = f"{cron.name} has no option {option[1]}"
+        impact = "it passes the option to the shell, so the job does not run"
+        edit = TextEdit(*option.span(), "")
+        yield DoctorFinding(CRITICAL, "crontab-syntax", summary, impact, edits=(edit,))
 
 
-def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CHECKED)
+def check_characters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report typographic characters and HTML entities in commands."""
-    for line in crontab.checked_lines:
-        if line.character_fixes:
-            first = line.character_fixes[0]
-            summary = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
-            impact = "it comes from a web page or a word processor, and means something else to the shell"
-            yield CrontabFinding(
-                CRITICAL, "crontab-character", line.entry.number, summary, impact, edits=line.character_fixes
-            )
+    if line.character_fixes:
+        first = line.character_fixes[0]
+        summary = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
+        impact = "it comes from a web page or a word processor, and means something else to the shell"
+        yield DoctorFinding(CRITICAL, "crontab-character", summary, impact, edits=line.character_fixes)
 
 
-def check_user(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.LINES)
+def check_user(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report missing or unknown users in a system crontab."""
-    for line in crontab.lines if crontab.has_users else ():
-        entry = line.entry
-        if line.lacks_user:
-            summary, impact = (
-                "the user field is missing",
-                f"cron takes the next word for a user, and {crontab.error_impact}",
-            )
-            edit = TextEdit(entry.start, entry.start, "root ")
-            yield CrontabFinding(
-                CRITICAL, "crontab-user-missing", entry.number, summary, impact, edits=(edit,)
-            )
-        elif not crontab.host.is_user(entry.user):
-            summary, impact = f"this machine has no user {entry.user!r}", crontab.error_impact
-            edit = TextEdit(entry.user_at, entry.user_at + len(entry.user), "root")
-            touch = f"touch {shlex.quote(crontab.name)}"
-            reload = f" and then run {touch}" if crontab.host.cron.caches_unknown_users else ""
-            remedy = f"add the user{reload}, or "
-            yield CrontabFinding(
-                CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy, (edit,)
-            )
+    entry = line.entry
+    if line.lacks_user:
+        summary, edit = "the user field is missing", TextEdit(entry.start, entry.start, "root ")
+        impact = f"cron takes the next word for a user, and {crontab.error_impact}"
+        yield DoctorFinding(CRITICAL, "crontab-user-missing", summary, impact, edits=(edit,))
+    elif crontab.has_users and not crontab.host.is_user(entry.user):
+        summary, impact = f"this machine has no user {entry.user!r}", crontab.error_impact
+        edit = TextEdit(entry.user_at, entry.user_at + len(entry.user), "root")
+        touch = f"touch {shlex.quote(crontab.name)}"
+        reload = f" and then run {touch}" if crontab.host.cron.caches_unknown_users else ""
+        remedy = f"add the user{reload}, or "
+        yield DoctorFinding(CRITICAL, "crontab-user-unknown", summary, impact, remedy, (edit,))
 
 
-def check_guessed_format(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report a draft that was read without a user column, but may name a user who is unknown here."""
-    if not crontab.is_format_guessed or crontab.has_users or crontab.host.cron is ANACRON:
+@rule(Scope.FILE)
+def check_guessed_format(crontab: ParsedCrontab) -> Findings:
+    """Report a draft that was read without a user column, but may name a user who is unknown here.
+
+    In `0 3 * * * deploy /srv/job` on a build machine, `deploy` may be either. Each word is reported once.
+    """
+    host, severity, reported = crontab.host, missing_program_severity(crontab), {""}
+    if not crontab.is_format_guessed or crontab.has_users or host.cron is ANACRON:
         return
-    lines = ((line, possible_user(line)) for line in crontab.checked_lines)
-    unknown: dict[str, int] = {}
-    for line, word in lines:
-        if word and not (
-            crontab.host.is_user(word) or crontab.host.has_program(word, crontab.path(line.entry))
-        ):
-            unknown.setdefault(word, line.entry.number)
-    for word, number in unknown.items():
+    for line in crontab.checked_lines:
+        word = possible_user(line)
+        if word in reported or host.is_user(word) or host.has_program(word, crontab.path(line.entry)):
+            continue
+        reported.add(word)
         summary = f"the file was read as a user's crontab, and {word!r} is neither a user nor a program here"
         impact = f"the command fails on a node that lacks it; in /etc/cron.d, {crontab.error_impact}"
         remedy = (
             "add the user or the program; to check a system crontab, put it into a directory named cron.d"
         )
-        yield CrontabFinding(
-            missing_program_severity(crontab), "crontab-user-unknown", number, summary, impact, remedy
-        )
+        yield DoctorFinding(severity, "crontab-user-unknown", summary, impact, remedy, number=line.number)
 
 
 def possible_user(line: CrontabLine) -> str:
@@ -367,45 +357,24 @@ def possible_user(line: CrontabLine) -> str:
     return word if is_name and rest and not ARGUMENT_START.match(rest) else ""
 
 
-def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_late_user(crontab: ParsedCrontab) -> Findings:
     """Report users who were created after cron had rejected their lines."""
     for entry in crontab.late_user_entries:
         summary = f"the user {entry.user!r} was created after cron had read this file"
         # Only a warning: if the user was deleted and created again, cron still runs the file.
         impact = f"unless the user existed before, {crontab.error_impact} until the file changes"
         remedy = f"touch {shlex.quote(crontab.name)}"
-        yield CrontabFinding(WARNING, "crontab-user-unknown", entry.number, summary, impact, remedy)
+        yield DoctorFinding(WARNING, "crontab-user-unknown", summary, impact, remedy, number=entry.number)
 
 
-def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING)
+def check_extra_user(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a user name before `leader` in a crontab that has no user column."""
-    for line in crontab.calling if not crontab.has_users else ():
-        script, call = line.calls[0]
-        if [crontab.host.is_user(word.text) for word in call.before] == [True] and not call.is_executed:
-            summary = f"the user {call.before[0].text} precedes the command"
-            impact = "a user's own crontab has no user field, so the shell looks for a command of that name"
-            edit = script.text.replace_range(call.before[0].start, call.program.start, "")
-            yield CrontabFinding(
-                CRITICAL, "crontab-user-extra", line.entry.number, summary, impact, edits=(edit,)
-            )
-
-
-RULES = (
-    check_daemon,
-    check_file_name,
-    check_permissions,
-    check_spool_permissions,
-    check_links,
-    check_final_newline,
-    check_length,
-    check_invalid_lines,
-    check_schedule,
-    check_field_suffix,
-    check_sixth_field,
-    check_command_option,
-    check_characters,
-    check_user,
-    check_guessed_format,
-    check_late_user,
-    check_extra_user,
-)
+    script, call = line.calls[0]
+    follows_user = len(call.before) == 1 and crontab.host.is_user(call.before[0].text)
+    if follows_user and not (crontab.has_users or call.is_executed):
+        summary = f"the user {call.before[0].text} precedes the command"
+        impact = "a user's own crontab has no user field, so the shell looks for a command of that name"
+        edit = script.text.replace_range(call.before[0].start, call.program.start, "")
+        yield DoctorFinding(CRITICAL, "crontab-user-extra", summary, impact, edits=(edit,))

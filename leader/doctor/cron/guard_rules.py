@@ -1,12 +1,23 @@
 """Rules for `is-leader` lines whose guard takes the job's prefix, or is joined to the job with `||`."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import pairwise
 
-from leader.base.shell_parser import ShellCommandList, ShellPipeline, ShellToken, SimpleShellCommand, TextEdit
-from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
+from leader.base.shell_parser import ShellPipeline, ShellToken, SimpleShellCommand, TextEdit
+from leader.doctor import (
+    CRITICAL,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
 from leader.doctor.cron.process_rules import CONTAINER_CLIENTS
+from leader.doctor.cron.rule import (
+    Scope,
+    commands_in,
+    quote_until,
+    rule,
+)
 from leader.jobs.crontab.guard_coverage import FILTERS, TESTS, executed_commands, may_start_job
 from leader.jobs.crontab.guarded_lines import (
     ASSIGNMENT,
@@ -15,7 +26,6 @@ from leader.jobs.crontab.guarded_lines import (
     ParsedShellLine,
     command_name,
     program_name,
-    simple_commands,
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
@@ -25,31 +35,30 @@ MESSAGES = {"echo", "printf", "logger", "true", ":"}
 AND_OPERATOR = re.compile(r"\s*&&\s*")
 
 
-def check_guard_prefix(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING, is_advisory=True)
+def check_guard_prefix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix."""
-    for line in crontab.calling:
-        for script, call in () if line.incomplete_guards else line.calls:
-            if call.name != "is-leader" or not call.before:
-                continue
-            prefix = [word for word in call.before if not GUARD_SETTING.match(word.text)]
-            jobs = _leader_only_jobs(script)
-            words = [*job.words for job in jobs]
-            names = _prefix_names(prefix) if call.is_executed else _unknown_wrapper(prefix, crontab)
-            # In `timeout 5s leader is-leader && timeout 1h job`, each has its own prefix.
-            if jobs and (lost := names - _prefix_names(words) - set(map(program_name, words))):
-                summary = f"only leader is-leader gets the prefix {', '.join(sorted(lost))}"
-                impact = "the job is a command of its own, and runs without it"
-                edits = _move_prefix(line, script, call, jobs) if call.is_executed else ()
-                remedy = "" if edits else "put the prefix before each command that needs it"
-                number = line.entry.number
-                yield CrontabFinding(WARNING, "crontab-guard-prefix", number, summary, impact, remedy, edits)
+    # The correction of an incomplete guard comes first, and changes the same words.
+    for script, call in () if line.incomplete_guards else line.calls:
+        if call.name != "is-leader" or not call.before:
+            continue
+        prefix = [word for word in call.before if not GUARD_SETTING.match(word.text)]
+        jobs = _leader_only_jobs(script)
+        words = [*job.words for job in jobs]
+        names = _prefix_names(prefix) if call.is_executed else _unknown_wrapper(prefix, crontab)
+        # In `timeout 5s leader is-leader && timeout 1h job`, each has its own prefix.
+        if jobs and (lost := names - _prefix_names(words) - set(map(program_name, words))):
+            summary = f"only leader is-leader gets the prefix {', '.join(sorted(lost))}"
+            impact = "the job is a command of its own, and runs without it"
+            edits = _move_prefix(line, script, call, jobs) if call.is_executed else ()
+            remedy = "" if edits else "put the prefix before each command that needs it"
+            yield DoctorFinding(WARNING, "crontab-guard-prefix", summary, impact, remedy, edits)
 
 
 def _leader_only_jobs(script: ParsedShellLine) -> list[SimpleShellCommand]:
     """Return the commands that may start a program on the leader, and that a follower skips."""
     only = executed_commands(script, is_leader=True) - executed_commands(script, is_leader=False)
-    commands = (command for command, _ in simple_commands(script.tree))
-    return [each for each in commands if id(each) in only and may_start_job(each)]
+    return [each for each in commands_in(*script.tree.pipelines) if id(each) in only and may_start_job(each)]
 
 
 def _prefix_names(words: Sequence[ShellToken]) -> set[str]:
@@ -71,7 +80,11 @@ def _unknown_wrapper(prefix: list[ShellToken], crontab: ParsedCrontab) -> set[st
 def _move_prefix(
     line: CrontabLine, script: ParsedShellLine, call: ParsedLeaderCommand, jobs: Sequence[SimpleShellCommand]
 ) -> tuple[TextEdit, ...]:
-    """Return edits that move the guard's prefix to its job, or to a shell that runs its several jobs."""
+    """Return edits that move the guard's prefix to its job, or to a shell that runs its several jobs.
+
+    `nice leader is-leader && a | logger` becomes `leader is-leader && nice a | logger`. With `a && b` after
+    the guard, it becomes `leader is-leader && nice sh -c 'a && b'`.
+    """
     text = script.text
     removals = [
         text.replace_range(word.start, following.start, "")
@@ -85,48 +98,43 @@ def _move_prefix(
     if is_plain and all(command_name(job) in FILTERS for job in jobs[1:]):
         return *removals, text.insert_after(program.start, prefix)
     operator = AND_OPERATOR.match(text.text, (call.command, *call.arguments)[-1].end)
-    if not operator or script.quote or len(line.calls) > 1:
+    if not operator or script.quote or len(line.calls) > 1:  # the quotes would have to be nested
         return ()
-    quotes = [index for index in range(operator.end(), call.end) if text.text[index] == "'"]
-    return (
-        *removals,
-        text.insert_after(operator.end(), f"{prefix}{line.interpreter} -c '"),
-        *(text.replace_range(index, index + 1, "'\\''") for index in quotes),
-        text.insert_after(call.end, "'"),
-    )
+    opening = text.insert_after(operator.end(), f"{prefix}{line.interpreter} -c '")
+    return *removals, opening, *quote_until(text, operator.end(), call.end)
 
 
-def check_inverted_guard(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING)
+def check_inverted_guard(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report `leader is-leader || job` and `leader is-leader || echo standby; job`, which lack an exit."""
-    for line in crontab.calling:
-        scripts = [*line.script.all_scripts()] if line.script else []
-        inverted = [(script, rest) for script in scripts if (rest := _from_inverted_guard(script))]
-        on_follower = executed_commands(scripts[0], is_leader=False) if inverted and not line.job else set()
-        for script, pipelines in inverted:
-            text, start, severity = script.text, pipelines[0].start, WARNING
-            if last := next((each for each in pipelines[1:-1] if each.operator == ";"), None):
-                impact, remedy = "the command after the ; runs on every node", ""
-                edits = [text.insert_after(start + 2, " {"), text.insert_after(last.start, "; exit 0; }")]
-                severity = CRITICAL if _is_surely_unguarded(script, pipelines, on_follower) else WARNING
-            else:
-                impact = "only the nodes that do not lead run the job"
-                remedy = "if that is intended, use ! leader is-leader && COMMAND; otherwise "
-                edits = [text.replace_range(start, start + 2, "&&")]
-            summary, number = "leader is-leader || keeps no command from the followers", line.entry.number
-            yield CrontabFinding(
-                severity, "crontab-guard-inverted", number, summary, impact, remedy, (*edits,)
-            )
+    for script in line.script.all_scripts() if line.script else ():
+        if not (pipelines := _from_inverted_guard(script)):
+            continue
+        text, start, severity = script.text, pipelines[0].start, WARNING
+        if last := next((each for each in pipelines[1:-1] if each.operator == ";"), None):
+            # The correction is `leader is-leader || { echo standby; exit 0; }; job`.
+            impact, remedy = "the command after the ; runs on every node", ""
+            edits = [text.insert_after(start + 2, " {"), text.insert_after(last.start, "; exit 0; }")]
+            severity = CRITICAL if _is_surely_unguarded(line, script, pipelines[1:]) else WARNING
+        else:
+            impact = "only the nodes that do not lead run the job"
+            remedy = "if that is intended, use ! leader is-leader && COMMAND; otherwise "
+            edits = [text.replace_range(start, start + 2, "&&")]
+        summary = "leader is-leader || keeps no command from the followers"
+        yield DoctorFinding(severity, "crontab-guard-inverted", summary, impact, remedy, edits)
 
 
-def _is_surely_unguarded(script: ParsedShellLine, rest: list[ShellPipeline], on_follower: set[int]) -> bool:
+def _is_surely_unguarded(line: CrontabLine, script: ParsedShellLine, rest: list[ShellPipeline]) -> bool:
     """Return whether a follower only prints a message before it runs the job: `GUARD || echo standby; job`.
 
     If it has work of its own, as in `GUARD || fetch-data; report`, the job may be meant for every node.
     """
-    first, *later = (each for each, _ in simple_commands(ShellCommandList(rest[1:])))
+    # Under leader-once, a follower runs nothing of the line.
+    on_follower = executed_commands(line.script, is_leader=False) if line.script and not line.job else set()
+    first, *later = commands_in(*rest)
     unguarded = (each for each in later if id(each) in on_follower and id(each) not in script.calls)
     jobs = (each for each in unguarded if command_name(each) not in MESSAGES)
-    return rest[1].operator == ";" and command_name(first) in MESSAGES and any(map(may_start_job, jobs))
+    return rest[0].operator == ";" and command_name(first) in MESSAGES and any(map(may_start_job, jobs))
 
 
 def _from_inverted_guard(script: ParsedShellLine) -> list[ShellPipeline]:
@@ -134,11 +142,8 @@ def _from_inverted_guard(script: ParsedShellLine) -> list[ShellPipeline]:
     for index, guard in enumerate(pipelines := script.tree.pipelines):
         call = script.calls.get(id(guard.parts[-1]))
         if call and call.name == "is-leader" and guard.operator == "||" and not guard.is_negated:
-            later = [each for each, _ in simple_commands(ShellCommandList(pipelines[index + 1 :]))]
+            later = commands_in(*pipelines[index + 1 :])
             # A test, as in `|| [ $? = 1 ] || alert`, shows that the line is meant for followers.
             is_intended = not any(map(may_start_job, later)) or command_name(later[0]) in TESTS
             return [] if is_intended or _leader_only_jobs(script) else pipelines[index:]
     return []
-
-
-RULES = (check_guard_prefix, check_inverted_guard)

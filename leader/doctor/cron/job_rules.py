@@ -4,8 +4,21 @@ import re
 from collections.abc import Iterator
 
 from leader.base.shell_parser import ShellCommandList, SimpleShellCommand
+from leader.doctor import (
+    CRITICAL,
+    INFO,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
 from leader.doctor.cron.claim_rules import find_script_guard
-from leader.doctor.cron.finding import CRITICAL, INFO, WARNING, CrontabFinding, format_line_numbers
+from leader.doctor.cron.rule import (
+    Scope,
+    ShellCommand,
+    all_commands,
+    format_line_numbers,
+    rule,
+)
 from leader.jobs.crontab.guard_coverage import executed_commands
 from leader.jobs.crontab.guarded_lines import (
     GUARDS,
@@ -14,7 +27,6 @@ from leader.jobs.crontab.guarded_lines import (
     local_commands,
     program_name,
     program_words,
-    simple_commands,
     started_programs,
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
@@ -53,33 +65,29 @@ TEXT_COMMANDS = {"echo", "printf", "logger", "mail", "mailx", "grep", "cd", "ssh
 HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
 
 
-def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.LINES, needs_system_cron=True)
+def check_per_machine_jobs(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs that every machine needs, but that SHELL=leader-once restricts to the leader."""
     impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
     remedy = "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
-    for line in crontab.lines:
-        if line.shell != ONCE_SHELL:
-            continue
-        commands = _local_commands(line)
-        programs = [*program_words(command, USUALLY_PER_MACHINE)[:1] for command in commands]
-        if line.entry.schedule is None or any(map(_maintains_machine, commands)):
-            severity, summary = CRITICAL, "this line is meant for every node"
-        elif crontab.name == "/etc/crontab":
-            severity, summary = CRITICAL, "everything in /etc/crontab is meant for every node"
-        elif programs:
-            name = program_name(programs[0])
-            severity, summary = INFO, f"this line runs {name}, so it may be meant for every node"
-        elif HOSTNAME.search(line.entry.line, line.entry.start):
-            severity, summary = INFO, "this line uses the host name, so it may be meant for every node"
-        else:
-            continue
-        yield CrontabFinding(severity, "crontab-every-node", line.entry.number, summary, impact, remedy)
-
-
-def _local_commands(line: CrontabLine) -> list[SimpleShellCommand]:
-    scripts = line.script.all_scripts() if line.script else ()
-    commands = (command for script in scripts for command, _ in simple_commands(script.tree))
-    return [command for command in commands if command_name(command) not in TEXT_COMMANDS]
+    if line.shell != ONCE_SHELL:
+        return
+    everything = all_commands(line.script) if line.script else ()
+    commands = [command for _, command in everything if command_name(command) not in TEXT_COMMANDS]
+    programs = [*program_words(command, USUALLY_PER_MACHINE)[:1] for command in commands]
+    # `@reboot` and `run-parts /etc/cron.daily` are certain. A program such as certbot is only a hint.
+    if line.entry.schedule is None or any(map(_maintains_machine, commands)):
+        severity, summary = CRITICAL, "this line is meant for every node"
+    elif crontab.name == "/etc/crontab":
+        severity, summary = CRITICAL, "everything in /etc/crontab is meant for every node"
+    elif programs:
+        name = program_name(programs[0])
+        severity, summary = INFO, f"this line runs {name}, so it may be meant for every node"
+    elif HOSTNAME.search(line.entry.line, line.entry.start):
+        severity, summary = INFO, "this line uses the host name, so it may be meant for every node"
+    else:
+        return
+    yield DoctorFinding(severity, "crontab-every-node", summary, impact, remedy)
 
 
 def _maintains_machine(command: SimpleShellCommand) -> bool:
@@ -89,14 +97,14 @@ def _maintains_machine(command: SimpleShellCommand) -> bool:
     return has_system_argument or bool(names & PER_MACHINE_PROGRAMS)
 
 
-def check_cleanup_jobs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True, needs_system_cron=True)
+def check_cleanup_jobs(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report guarded commands that free the machine's own disk, such as `docker system prune`."""
-    for line in crontab.guarded:
-        if name := next(_guarded_cleanups(line), ""):
-            summary = f"this line cleans up with {name}, so it may be meant for every node"
-            impact = "it runs only on the leader, so the other nodes are never cleaned"
-            remedy = "unless the nodes share that storage, run it without a guard, from an unguarded file"
-            yield CrontabFinding(INFO, "crontab-every-node", line.entry.number, summary, impact, remedy)
+    if name := next(_guarded_cleanups(line), ""):
+        summary = f"this line cleans up with {name}, so it may be meant for every node"
+        impact = "it runs only on the leader, so the other nodes are never cleaned"
+        remedy = "unless the nodes share that storage, run it without a guard, from an unguarded file"
+        yield DoctorFinding(INFO, "crontab-every-node", summary, impact, remedy)
 
 
 def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
@@ -109,100 +117,83 @@ def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
             arguments = " ".join(word.text for word in command.words if word.start > program.start)
             if name not in CLEANUP_ARGUMENTS or not CLEANUP_ARGUMENTS[name].search(arguments):
                 continue
+            # `find /tmp …` may only list files. A deletion can follow a pipe, so search the whole line.
             if name == "find" and not FIND_CLEANUP_ACTION.search(line.entry.line):
                 continue
             if line.job or id(command) not in executed_commands(line.script, is_leader=False):
                 yield name
 
 
-def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED)
+def check_job_names(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report job names that change with each deploy or look like an option."""
-    for line in crontab.guarded:
-        if not line.job:
-            continue
-        name = line.assignments.get("LEADER_JOB", "")
-        if name.startswith("-"):
-            summary = f"the job name {name} starts with a dash"
-            impact = f"commands such as `leader jobs {name}` read it as an option"
-            remedy = "start the name with a letter or a digit"
-        elif not name and (release := RELEASE_PATH.search(line.entry.line, line.entry.start)):
-            summary = f"the generated job name depends on the release path {release[0]}"
-            impact = "each deploy creates a new job, and nodes on different releases do not share its runs"
-            remedy = "name it at the start of the line: LEADER_JOB=NAME COMMAND"
-        else:
-            continue
-        yield CrontabFinding(WARNING, "crontab-job-name", line.entry.number, summary, impact, remedy)
+    if not line.job:
+        return
+    name = line.assignments.get("LEADER_JOB", "")
+    if name.startswith("-"):
+        summary = f"the job name {name} starts with a dash"
+        impact = f"commands such as `leader jobs {name}` read it as an option"
+        remedy = "start the name with a letter or a digit"
+    elif not name and (release := RELEASE_PATH.search(line.entry.line, line.entry.start)):
+        summary = f"the generated job name depends on the release path {release[0]}"
+        impact = "each deploy creates a new job, and nodes on different releases do not share its runs"
+        remedy = "name it at the start of the line: LEADER_JOB=NAME COMMAND"
+    else:
+        return
+    yield DoctorFinding(WARNING, "crontab-job-name", summary, impact, remedy)
 
 
-def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_unguarded(crontab: ParsedCrontab) -> Findings:
     """Report crontab lines that have no leadership check and therefore run on every node."""
-    others = [
-        line for line in crontab.lines if not (line.is_guarded or line.is_launcher or find_script_guard(line))
-    ]
+    others = [it for it in crontab.lines if not (it.is_guarded or it.is_launcher or find_script_guard(it))]
     if not others:
         return
     summary = f"{format_line_numbers(others)} without is-leader, run or once"
+    impact = "these run on every node, unless their programs check who leads"
     remedy = "leave them if they belong on every node; else put leader is-leader && before the command"
     if len(others) > 1 and crontab.host.cron.supports_shell:
         remedy += f", or all of them into a file of their own below SHELL={crontab.host.once_shell}"
-    yield CrontabFinding(
-        INFO,
-        "crontab-unguarded",
-        others[0].entry.number,
-        summary,
-        "these run on every node, unless their programs check who leads",
-        remedy,
-    )
+    yield DoctorFinding(INFO, "crontab-unguarded", summary, impact, remedy, number=others[0].number)
 
 
-def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE, needs_system_cron=True)
+def check_mailed_output(crontab: ParsedCrontab) -> Findings:
     """Report the lines whose output cron sends by mail, unless `leader job logs` shows it after a failure."""
-    mailing = [
-        line
-        for line in crontab.lines
-        if (line.calls or line.job)
-        and line.script
-        and line.entry.settings.get("MAILTO") != ""
-        and not line.entry.mails_only_failures
-        and not (line.once_jobs and crontab.host.keeps_output)
-        and _has_output(line.script, line.script.tree)
-    ]
-    if mailing:
-        number = mailing[0].entry.number
-        summary, impact = (
-            f"cron mails the output of {format_line_numbers(mailing)}",
-            "without a mail system on each node it is lost",
-        )
-        # A redirection would hide the output of a `once` job from `leader job logs`.
-        keep = (
-            "run `leader config set jobs.keep_output true` on every node"
-            if any(line.once_jobs for line in mailing)
-            else "redirect it (>>FILE 2>&1)"
-        )
-        if any(setting.name == "MAILTO" and setting.value for setting in crontab.crontab.settings):
-            remedy = f"check that every node can send mail, or {keep}"
-        else:
-            remedy = f'{keep}, or put this above line {number}: MAILTO=""'
-        yield CrontabFinding(INFO, "crontab-mailed", number, summary, impact, remedy)
+    if not (mailing := [line for line in crontab.lines if _is_mailed(crontab, line)]):
+        return
+    summary, number = f"cron mails the output of {format_line_numbers(mailing)}", mailing[0].number
+    impact, keep = "without a mail system on each node it is lost", "redirect it (>>FILE 2>&1)"
+    # A redirection would hide the output of a `once` job from `leader job logs`.
+    if any(line.once_jobs for line in mailing):
+        keep = "run `leader config set jobs.keep_output true` on every node"
+    if any(setting.name == "MAILTO" and setting.value for setting in crontab.crontab.settings):
+        remedy = f"check that every node can send mail, or {keep}"
+    else:
+        remedy = f'{keep}, or put this above line {number}: MAILTO=""'
+    yield DoctorFinding(INFO, "crontab-mailed", summary, impact, remedy, number=number)
+
+
+def _is_mailed(crontab: ParsedCrontab, line: CrontabLine) -> bool:
+    """Return whether a line uses `leader`, and has output that only cron's mail would keep."""
+    is_mail_off = line.entry.settings.get("MAILTO") == "" or line.entry.mails_only_failures
+    is_kept = line.once_jobs and crontab.host.keeps_output
+    if line.script is None or not (line.calls or line.job) or is_mail_off or is_kept:
+        return False
+    return _has_output(line.script, line.script.tree)
 
 
 def _has_output(script: ParsedShellLine, commands: ShellCommandList) -> bool:
-    """Return whether any command's output goes to cron without redirection."""
-    for pipeline in commands.pipelines:
-        last = pipeline.parts[-1]
-        if any(redirect.startswith((">", "1>", "&>")) for redirect in last.redirects):
-            continue
-        if not isinstance(last, SimpleShellCommand):
-            if any(_has_output(script, body) for body in last.lists):
-                return True
-            continue
-        nested, call = script.nested.get(id(last)), script.calls.get(id(last))
-        if nested:
-            if _has_output(nested, nested.tree):
-                return True
-        elif (call is None or call.name not in GUARDS) and command_name(last) not in SILENT_COMMANDS:
-            return True
-    return False
+    """Return whether any command's output goes to cron. In `a | b`, only that of b can."""
+    return any(_writes_to_cron(script, pipeline.parts[-1]) for pipeline in commands.pipelines)
 
 
-RULES = (check_per_machine_jobs, check_cleanup_jobs, check_job_names, check_unguarded, check_mailed_output)
+def _writes_to_cron(script: ParsedShellLine, command: ShellCommand) -> bool:
+    if any(redirect.startswith((">", "1>", "&>")) for redirect in command.redirects):
+        return False
+    if not isinstance(command, SimpleShellCommand):
+        return any(_has_output(script, body) for body in command.lists)
+    if nested := script.nested.get(id(command)):
+        return _has_output(nested, nested.tree)
+    call = script.calls.get(id(command))
+    return not (call and call.name in GUARDS) and command_name(command) not in SILENT_COMMANDS

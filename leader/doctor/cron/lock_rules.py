@@ -4,18 +4,26 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from typing import NamedTuple
 
 from leader.api.job_settings import LOCK
 from leader.base.shell_parser import SimpleShellCommand
-from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
+from leader.doctor import (
+    INFO,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.rule import (
+    Scope,
+    all_commands,
+    rule,
+)
 from leader.jobs.crontab.crontab_file import CrontabFile
 from leader.jobs.crontab.guarded_lines import (
     WRAPPERS,
     ParsedShellLine,
     command_name,
     program_name,
-    simple_commands,
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
@@ -31,12 +39,6 @@ LOST_TASKS = "Laravel starts only the tasks of the current minute, so those of a
 LARAVEL_REMEDY = "let the runs overlap, and use withoutOverlapping() on the slow tasks"
 
 
-class _Flock(NamedTuple):
-    options: str
-    path: str
-    """The lock file; empty if it is unknown."""
-
-
 def find_flock_lines(files: Iterable[CrontabFile]) -> Iterator[tuple[str, str]]:
     """Yield the file name and text of each line that mentions flock, except comments."""
     for file in files:
@@ -44,18 +46,8 @@ def find_flock_lines(files: Iterable[CrontabFile]) -> Iterator[tuple[str, str]]:
         yield from ((file.name, line) for line in lines if "flock" in line)
 
 
-def check_skipped_scheduler(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report a framework's scheduler whose runs the guard skips, unless cron would skip them anyway."""
-    for line in crontab.guarded if crontab.host.cron.starts_overlapping_runs else ():
-        skips = any(job.prevents_overlap for job in line.once_jobs)
-        if skips and LARAVEL_SCHEDULER.search(line.entry.line):
-            summary = "schedule:run is skipped while one of its tasks is still running"
-            yield CrontabFinding(
-                INFO, "crontab-skipped-tasks", line.entry.number, summary, LOST_TASKS, LARAVEL_REMEDY
-            )
-
-
-def check_flock(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE, is_advisory=True)
+def check_flock(crontab: ParsedCrontab) -> Findings:
     """Report `flock` in the line of a job under `leader once`."""
     shared_words = _shared_words(crontab)
     for line in crontab.guarded:
@@ -63,19 +55,32 @@ def check_flock(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
             continue
         findings = [
             finding
-            for script in line.script.all_scripts()
-            for command, _ in simple_commands(script.tree)
+            for script, command in all_commands(line.script)
             if (finding := _check_command(line, script, command, shared_words))
         ]
+        # A line with several flocks gets one finding, a warning if there is any.
         yield from sorted(findings, key=lambda finding: finding.severity is INFO)[:1]
 
 
+@rule(Scope.GUARDED, is_advisory=True)
+def check_skipped_scheduler(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report a framework's scheduler whose runs the guard skips, unless cron would skip them anyway."""
+    skips = any(job.prevents_overlap for job in line.once_jobs)
+    if skips and crontab.host.cron.starts_overlapping_runs and LARAVEL_SCHEDULER.search(line.entry.line):
+        summary = "schedule:run is skipped while one of its tasks is still running"
+        yield DoctorFinding(INFO, "crontab-skipped-tasks", summary, LOST_TASKS, LARAVEL_REMEDY)
+
+
 def _shared_words(crontab: ParsedCrontab) -> set[str]:
-    """Return the words that occur in the flock lines of several jobs, which include shared lock files."""
+    """Return the words that occur in the flock lines of several jobs, which include shared lock files.
+
+    The lines of one job count as one text, and so do identical lines in several files, such as a draft and
+    its installed copy.
+    """
     texts: dict[object, str] = defaultdict(str)
     for line in crontab.lines:
         if "flock" in line.entry.line:
-            job = tuple(job.names for job in line.once_jobs) or line.entry.number
+            job = tuple(job.names for job in line.once_jobs) or line.number
             texts[job] += f" {line.entry.line}"
     own_lines = {line.entry.line for line in crontab.lines}
     texts |= {
@@ -89,19 +94,25 @@ def _shared_words(crontab: ParsedCrontab) -> set[str]:
 
 def _check_command(
     line: CrontabLine, script: ParsedShellLine, command: SimpleShellCommand, shared_words: set[str]
-) -> CrontabFinding | None:
-    flock = _parse_flock(script, command)
-    if flock is None or IS_NOT_EXCLUSIVE.search(flock.options):
+) -> DoctorFinding | None:
+    """Judge one `flock`, and name the guard's setting that works across nodes.
+
+    `flock -n /run/a.lock job` keeps a job from overlapping itself, like `LEADER_OVERLAP=skip`. If another job
+    has the same file, it keeps the two apart, like `LEADER_LOCK`. It is a warning if it causes false alerts:
+    outside the guard, or if it fails on a conflict, as `-n` does without `-E 0` or `|| true`.
+    """
+    options, path = _parse_flock(script, command) or (None, "")
+    if options is None or IS_NOT_EXCLUSIVE.search(options):
         return None
-    is_shared = bool(flock.path) and shared_words.issuperset(PATH_WORD.findall(flock.path))
-    hides_conflict = SUCCEEDS_ON_CONFLICT.search(flock.options) or "||" in script.text.text
-    fails = GIVES_UP.search(flock.options) and not hides_conflict
+    is_shared = bool(path) and shared_words.issuperset(PATH_WORD.findall(path))
+    hides_conflict = SUCCEEDS_ON_CONFLICT.search(options) or "||" in script.text.text
+    fails = GIVES_UP.search(options) and not hides_conflict
     setting = "LEADER_OVERLAP=skip at the start of the command" if line.job else "leader once --overlap skip"
     severity, remedy = WARNING, f"replace flock with {setting}"
     if is_shared:
         setting = "LEADER_LOCK=NAME" if line.job else "leader once --lock NAME (LEADER_LOCK)"
         remedy = f"use {setting} with one name for all these jobs; keep flock only against unguarded programs"
-    if not line.job and _wraps_guard(script, command):
+    if not line.job and _wraps_guard(script, command):  # flock FILE leader once …
         summary = "flock is outside the guard, and keeps the leader from calling it while a run is active"
         impact = "the other nodes then report a missed run"
         if is_shared:
@@ -109,7 +120,7 @@ def _check_command(
     elif all(job.settings[LOCK] if is_shared else job.prevents_overlap for job in line.once_jobs):
         return None  # the guard prevents overlaps, so this lock is against other programs
     elif is_shared:
-        severity, summary = INFO, f"another job shares the lock {flock.path}"
+        severity, summary = INFO, f"another job shares the lock {path}"
         impact = "a local lock keeps them apart only on one node, so they can overlap after a hand-over"
     elif fails:
         summary = "flock fails while the previous run is active"
@@ -117,13 +128,14 @@ def _check_command(
     else:
         severity, summary, impact = INFO, "flock prevents overlapping runs only on one node", LOCAL_LOCK
         remedy = f"if it is meant to prevent them, use {setting}"
+    # For Laravel's scheduler, skipping is the harm, so the guard's setting would be no better.
     if not is_shared and LARAVEL_SCHEDULER.search(line.entry.line):
         impact, remedy = LOST_TASKS, f"remove flock, {LARAVEL_REMEDY}"
-    return CrontabFinding(severity, "crontab-flock", line.entry.number, summary, impact, remedy)
+    return DoctorFinding(severity, "crontab-flock", summary, impact, remedy, number=line.number)
 
 
-def _parse_flock(script: ParsedShellLine, command: SimpleShellCommand) -> _Flock | None:
-    """Return the `flock` that a command runs, or None if it runs none."""
+def _parse_flock(script: ParsedShellLine, command: SimpleShellCommand) -> tuple[str, str] | None:
+    """Return the options and the lock file ("" if unknown) of a command's `flock`, or None if it has none."""
     call = script.calls.get(id(command))
     # A flock after `leader once --` is found in the nested script instead.
     words = call.before if call else command.words
@@ -136,7 +148,7 @@ def _parse_flock(script: ParsedShellLine, command: SimpleShellCommand) -> _Flock
     if options and not paths:  # a file descriptor, as in `(flock 9; job) 9>FILE`
         redirection = rf"""\b{re.escape(options[-1])}[<>]+\s*["']?({PATH_WORD.pattern})"""
         paths = re.findall(redirection, script.text.text)
-    return _Flock(" ".join(options), paths[0] if paths else "")
+    return " ".join(options), paths[0] if paths else ""
 
 
 def _wraps_guard(script: ParsedShellLine, command: SimpleShellCommand) -> bool:
@@ -144,6 +156,3 @@ def _wraps_guard(script: ParsedShellLine, command: SimpleShellCommand) -> bool:
     if call:
         return call.name == "once"
     return inner is not None and any(nested.name == "once" for _, nested in inner.all_calls())
-
-
-RULES = (check_flock, check_skipped_scheduler)

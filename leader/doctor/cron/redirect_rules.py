@@ -17,8 +17,18 @@ from leader.base.shell_parser import (
     TextEdit,
     tokenize,
 )
+from leader.doctor import (
+    CRITICAL,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
 from leader.doctor.cron.call_rules import wrap_in_shell
-from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
+from leader.doctor.cron.rule import (
+    Scope,
+    ShellCommand,
+    rule,
+)
 from leader.jobs.crontab.guard_coverage import executed_commands
 from leader.jobs.crontab.guarded_lines import (
     GUARDS,
@@ -31,7 +41,6 @@ from leader.jobs.crontab.guarded_lines import (
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
-type ShellCommand = SimpleShellCommand | CompoundShellCommand
 TRUNCATING_REDIRECT = re.compile(r"(?:\d*>\|?+|&>)(?![>&])(?P<file>.+)")
 BASH_TRUNCATING_REDIRECT = re.compile(r">&(?!\d*-?$)(?P<file>.+)")
 """Under dash, `>& FILE` is a syntax error, which another rule reports."""
@@ -42,29 +51,28 @@ LOG_FILE = re.compile(r"(?<![a-z])logs?(?![a-z])|\.(?:err|out)\W*$", re.IGNORECA
 APPEND_OPTION = re.compile(r"-[a-z]*a[a-z]*|--append")
 
 
-def check_truncated_files(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING)
+def check_truncated_files(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a file that gets a guarded job's output, but that every node truncates."""
-    for line in crontab.calling:
-        # leader-once guards a whole line. And the correction of an incomplete guard moves the file too.
-        if line.script is None or line.job or line.incomplete_guards:
-            continue
-        on_follower = executed_commands(line.script, is_leader=False)
-        is_dash = crontab.host.is_dash(line.interpreter)
-        truncations = (
-            (script, command, file)
-            for script in line.script.all_scripts()
-            for command in _output_commands(script, script.tree, on_follower)
-            for file in _truncated_files(command, is_dash=is_dash)
-        )
-        for script, command, file in sorted(truncations, key=lambda each: _is_log(each[2]))[:1]:
-            summary = f"every node empties {file}, even if it does not run the job"
-            impact = "on shared storage, a follower can erase the leader's output"
-            edits = _move_inside_guard(line, script, command, is_dash=is_dash)
-            remedy = "" if edits else _advice(script, command)
-            severity = WARNING if _is_log(file) else CRITICAL
-            yield CrontabFinding(
-                severity, "crontab-truncates", line.entry.number, summary, impact, remedy, edits
-            )
+    # leader-once guards a whole line. And the correction of an incomplete guard moves the file too.
+    if line.script is None or line.job or line.incomplete_guards:
+        return
+    on_follower = executed_commands(line.script, is_leader=False)
+    is_dash = crontab.host.is_dash(line.interpreter)
+    truncations = (
+        (script, command, file)
+        for script in line.script.all_scripts()
+        for command in _output_commands(script, script.tree, on_follower)
+        for file in _truncated_files(command, is_dash=is_dash)
+    )
+    # One finding is enough. A data file comes before a log, since only its loss is critical.
+    for script, command, file in sorted(truncations, key=lambda each: _is_log(each[2]))[:1]:
+        summary = f"every node empties {file}, even if it does not run the job"
+        impact = "on shared storage, a follower can erase the leader's output"
+        edits = _move_inside_guard(line, script, command, is_dash=is_dash)
+        remedy = "" if edits else _advice(script, command)
+        severity = WARNING if _is_log(file) else CRITICAL
+        yield DoctorFinding(severity, "crontab-truncates", summary, impact, remedy, edits)
 
 
 def _is_log(file: str) -> bool:
@@ -119,7 +127,7 @@ def _starts_job(call: ParsedLeaderCommand) -> bool:
 
 
 def _truncated_files(command: ShellCommand, *, is_dash: bool) -> Iterator[str]:
-    """Yield the files that a command truncates by a redirection, or as `tee`."""
+    """Yield the files that a command truncates by a redirection, or as `tee` without `-a`."""
     patterns = [TRUNCATING_REDIRECT] if is_dash else [TRUNCATING_REDIRECT, BASH_TRUNCATING_REDIRECT]
     matches = (pattern.fullmatch(redirect) for redirect in command.redirects for pattern in patterns)
     files = [match["file"] for match in matches if match]
@@ -133,16 +141,18 @@ def _truncated_files(command: ShellCommand, *, is_dash: bool) -> Iterator[str]:
 def _move_inside_guard(
     line: CrontabLine, script: ParsedShellLine, command: ShellCommand, *, is_dash: bool
 ) -> tuple[TextEdit, ...]:
-    """Return edits that move a guard's redirections into its job, unless that could change its meaning."""
+    """Return edits that move a guard's redirections into its job, unless that could change its meaning.
+
+    `leader once dump -- pg_dump > db.sql` becomes `leader once dump -c 'pg_dump > db.sql'`.
+    """
     call = script.calls.get(id(command))
     if call is None or not _starts_job(call) or script is not line.script:
         return ()
-    tokens = [
-        token for token in tokenize(script.text.text, is_dash=is_dash) if token.start > call.program.start
-    ]
-    tokens = list(takewhile(lambda token: token.kind != "operator", tokens))
+    later = (each for each in tokenize(script.text.text, is_dash=is_dash) if each.start > call.program.start)
+    tokens = takewhile(lambda token: token.kind != "operator", later)
     job_start = (call.wrapped_command or call.arguments[-1:])[0].start
     moved = [token for token in tokens if token.start >= job_start]
+    # In `leader once dump > db.sql -- pg_dump`, the redirection precedes the job, and would stay outside.
     moves_all = sum(token.kind == "redirect" for token in moved) == len(command.redirects)
     # After `sudo -u app`, that user would have to open the file.
     changes_user = any(program_name(word) in USER_CHANGERS for word in call.before)
@@ -165,6 +175,3 @@ def _advice(script: ParsedShellLine, command: ShellCommand) -> str:
     elif "run" in names:
         form = "leader run … -- sh -c 'COMMAND > FILE'"
     return f"append to the file, or let only the job open it: {form}"
-
-
-RULES = (check_truncated_files,)

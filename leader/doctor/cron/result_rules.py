@@ -14,14 +14,23 @@ from leader.base.shell_parser import (
     SimpleShellCommand,
     TextEdit,
 )
-from leader.doctor.cron.finding import INFO, WARNING, CrontabFinding
+from leader.doctor import (
+    INFO,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.rule import (
+    Scope,
+    commands_in,
+    rule,
+)
 from leader.guards.exit_code_rules import GREPS, TESTS, TEXT_SOURCES
 from leader.guards.pipe_observer import OBSERVED_SHELLS, STOPS_AT_MATCH, observed_stages
 from leader.jobs.crontab.guarded_lines import (
     LeaderCommandArguments,
     ParsedShellLine,
     command_name,
-    simple_commands,
 )
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
@@ -39,30 +48,32 @@ PRIMARY_TEST = re.compile(
 LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 
 
-def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True)
+def check_pipes(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report pipelines that hide the failure of a job."""
-    for line in crontab.guarded:
-        if _has_pipefail(line):
-            continue
-        for _, script in _recorded_scripts(line):
-            is_observed = script is line.script and line.job and line.interpreter in ("sh", *OBSERVED_SHELLS)
-            stages = observed_stages(script.tree, script.text.text) if is_observed else ()
-            observed = {id(pipeline.parts[index]) for pipeline, index in stages}
-            for program, is_recorded in islice(_piped_programs(script.tree, observed), 1):
-                summary = f"a pipe hides the exit code of {program}"
-                impact = LATER_COMMANDS_RUN if is_recorded else HIDDEN_FAILURE
-                edits = _enable_pipefail(line) if script is line.script else ()
-                remedy = "" if edits else "run the pipeline with bash -o pipefail -c 'LINE'"
-                # With pipefail, a grep in the middle of the pipe would make good runs fail.
-                *earlier, last = script.tree.pipelines
-                for pipeline in (
-                    (*(replace(it, parts=it.parts[:-1]) for it in earlier), last) if edits else ()
-                ):
-                    filters = _final_filters(script, ShellCommandList([pipeline]), has_pipefail=True)
-                    edits += tuple(*_allow_no_match(inner, grep) for inner, _, grep in filters)
-                yield CrontabFinding(
-                    WARNING, "crontab-pipe", line.entry.number, summary, impact, remedy, edits
-                )
+    if _has_pipefail(line):
+        return
+    for _, script in recorded_scripts(line):
+        # leader-once sees the exit code of some stages of its own line, but not of those in `sh -c '…'`.
+        is_observed = script is line.script and line.job and line.interpreter in ("sh", *OBSERVED_SHELLS)
+        stages = observed_stages(script.tree, script.text.text) if is_observed else ()
+        observed = {id(pipeline.parts[index]) for pipeline, index in stages}
+        for program, is_recorded in islice(_piped_programs(script.tree, observed), 1):
+            summary = f"a pipe hides the exit code of {program}"
+            impact = LATER_COMMANDS_RUN if is_recorded else HIDDEN_FAILURE
+            edits = _enable_pipefail(line) if script is line.script else ()
+            remedy = "" if edits else "run the pipeline with bash -o pipefail -c 'LINE'"
+            edits += _allow_inner_filters(script) if edits else ()
+            yield DoctorFinding(WARNING, "crontab-pipe", summary, impact, remedy, edits)
+
+
+def _allow_inner_filters(script: ParsedShellLine) -> tuple[TextEdit, ...]:
+    """Return edits for each grep that pipefail would let fail a good run, as in `job | grep -v OK | mail`."""
+    *earlier, last = script.tree.pipelines
+    # The exit code of an earlier pipeline's last stage counts without pipefail too.
+    pipelines = [*(replace(each, parts=each.parts[:-1]) for each in earlier), last]
+    filters = (*_final_filters(script, ShellCommandList([each]), has_pipefail=True) for each in pipelines)
+    return tuple(*_allow_no_match(inner, grep) for inner, _, grep in filters)
 
 
 def _has_pipefail(line: CrontabLine) -> bool:
@@ -90,8 +101,7 @@ def _piped_programs(
         elif command_name(last) in (*GREPS, "head"):
             continue
         for source in sources:
-            stage = ShellCommandList([ShellPipeline([source], is_negated=False, pipes=[])])
-            names = (command_name(command) for command, _ in simple_commands(stage))
+            names = map(command_name, commands_in(replace(pipeline, parts=[source])))
             if not ((is_observed := id(source) in observed) and ends_line):
                 yield from ((name, is_observed) for name in names if name not in TEXT_SOURCES | TESTS)
 
@@ -109,30 +119,31 @@ def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
     return (TextEdit(settings.end(), settings.end(), f"{shell}set -o pipefail; "),)
 
 
-def check_filters(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report a grep that filters a job's output, and whose exit code becomes the job's result."""
-    for line in crontab.guarded:
-        has_pipefail = _has_pipefail(line)
-        for _, root in line.job_scripts:
-            filters = list(_final_filters(root, root.tree, has_pipefail=has_pipefail))
-            if not filters:
-                continue
-            summary = "grep exits 1 whenever it prints no line, and that is the job's exit code"
-            impact = "such a run is recorded as failed, and raises an alert"
-            remedy = "write { grep … || test $? = 1; }, with bash's pipefail if a job is piped into it"
-            # Once grep always succeeds, only pipefail can show the failure of the job before it.
-            needs_pipefail = not has_pipefail and any(len(pipeline.parts) > 1 for _, pipeline, _ in filters)
-            fixes = [
-                _allow_no_match(script, grep)
-                for script, _, grep in _final_filters(root, root.tree, has_pipefail=True)
-            ]
-            if needs_pipefail:
-                is_own_shell = all(script is line.script for script, _, _ in filters)
-                fixes.append(_enable_pipefail(line) if is_own_shell else ())
-            edits = tuple(*fix for fix in fixes) if all(fixes) else ()
-            yield CrontabFinding(
-                WARNING, "crontab-filter", line.entry.number, summary, impact, "" if edits else remedy, edits
-            )
+@rule(Scope.GUARDED, is_advisory=True)
+def check_filters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report a grep that filters a job's output, and whose exit code becomes the job's result.
+
+    `job | grep -v OK` fails whenever all is well. The corrected line is shown only if every edit is possible.
+    """
+    has_pipefail = _has_pipefail(line)
+    for _, root in line.job_scripts:
+        filters = list(_final_filters(root, root.tree, has_pipefail=has_pipefail))
+        if not filters:
+            continue
+        summary = "grep exits 1 whenever it prints no line, and that is the job's exit code"
+        impact = "such a run is recorded as failed, and raises an alert"
+        remedy = "write { grep … || test $? = 1; }, with bash's pipefail if a job is piped into it"
+        # Once grep always succeeds, only pipefail can show the failure of the job before it.
+        needs_pipefail = not has_pipefail and any(len(pipeline.parts) > 1 for _, pipeline, _ in filters)
+        fixes = [
+            _allow_no_match(script, grep)
+            for script, _, grep in _final_filters(root, root.tree, has_pipefail=True)
+        ]
+        if needs_pipefail:
+            is_own_shell = all(script is line.script for script, _, _ in filters)
+            fixes.append(_enable_pipefail(line) if is_own_shell else ())
+        edits = tuple(*fix for fix in fixes) if all(fixes) else ()
+        yield DoctorFinding(WARNING, "crontab-filter", summary, impact, "" if edits else remedy, edits)
 
 
 def _final_filters(
@@ -174,25 +185,27 @@ def _allow_no_match(script: ParsedShellLine, grep: SimpleShellCommand) -> tuple[
 def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str) -> tuple[TextEdit, ...]:
     """Return edits that turn the command from `start` to `end` into `{ COMMAND SUFFIX; }`."""
     text = script.text
-    return text.replace_range(start, start + 1, "{ " + text.text[start]), text.insert_after(
-        end, f" {suffix}; }}"
-    )
+    opening = text.replace_range(start, start + 1, "{ " + text.text[start])
+    return opening, text.insert_after(end, f" {suffix}; }}")
 
 
-def check_primary_tests(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True, needs_system_cron=True)
+def check_primary_tests(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report guarded lines that choose their machine themselves, by testing for the database's primary."""
-    for line in filter(_tests_for_primary, crontab.guarded):
-        summary = "this line seems to test for the database's primary, so it may be meant for every node"
-        impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
-        remedy = "move it to a file without a guard, or remove the test and connect to the primary's address"
-        yield CrontabFinding(INFO, "crontab-primary-test", line.entry.number, summary, impact, remedy)
+    if not _tests_for_primary(line):
+        return
+    summary = "this line seems to test for the database's primary, so it may be meant for every node"
+    impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
+    remedy = "move it to a file without a guard, or remove the test and connect to the primary's address"
+    yield DoctorFinding(INFO, "crontab-primary-test", summary, impact, remedy)
 
 
 def _tests_for_primary(line: CrontabLine) -> bool:
     return PRIMARY_TEST.search(line.entry.line, line.entry.start) is not None
 
 
-def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True)
+def check_conditions(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report lines of the form `TEST && job`, which count as failed runs whenever the test is false.
 
     A test of the date, for example, is regularly false without anything being wrong.
@@ -201,25 +214,23 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
     With the test before the guard, the agent cannot know when a run is due. That form also needs a test with
     the same result on all nodes, so it is offered only for the date.
     """
-    for line in crontab.guarded:
-        for job, script in _recorded_scripts(line):
-            tests = list(_final_tests(script.tree))
-            # After a test for the primary, the usual remedy would hide that the job runs nowhere.
-            if not tests or _tests_for_primary(line):
-                continue
-            fixes = [_exit_if_false(script, test) for test in tests if _tests_date(test)]
-            edits = tuple(*fix for fix in fixes) if all(fixes) else ()
-            summary = "the job exits with 1 whenever its test is false"
-            impact = "such a run is recorded as failed, and raises an alert"
-            remedy = f"if you accept that {IDLE_SUCCESS}, "
-            remedy += "" if edits else "write: TEST || exit 0; COMMAND"
-            can_test_first = fixes and not job.error and not crontab.host.scheduler
-            if can_test_first and not job.settings.max_late_ms:
-                remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
-            severity = WARNING if fixes else INFO
-            yield CrontabFinding(
-                severity, "crontab-condition", line.entry.number, summary, impact, remedy, edits
-            )
+    for job, script in recorded_scripts(line):
+        tests = list(_final_tests(script.tree))
+        # After a test for the primary, the usual remedy would hide that the job runs nowhere.
+        if not tests or _tests_for_primary(line):
+            continue
+        fixes = [_exit_if_false(script, test) for test in tests if _tests_date(test)]
+        edits = tuple(*fix for fix in fixes) if all(fixes) else ()
+        summary = "the job exits with 1 whenever its test is false"
+        impact = "such a run is recorded as failed, and raises an alert"
+        remedy = f"if you accept that {IDLE_SUCCESS}, "
+        remedy += "" if edits else "write: TEST || exit 0; COMMAND"
+        # `leader cron` has no unguarded file, and a job with catch-up needs its due times to be known.
+        can_test_first = fixes and not job.error and not crontab.host.scheduler
+        if can_test_first and not job.settings.max_late_ms:
+            remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
+        severity = WARNING if fixes else INFO  # another test, such as `[ -d /mnt ]`, may be meant to fail
+        yield DoctorFinding(severity, "crontab-condition", summary, impact, remedy, edits)
 
 
 def _suggest_test_before_guard(crontab: ParsedCrontab, line: CrontabLine) -> str:
@@ -275,11 +286,6 @@ def _final_tests(commands: ShellCommandList) -> Iterator[ShellPipeline]:
             yield pipeline
 
 
-def _recorded_scripts(line: CrontabLine) -> Iterator[tuple[LeaderCommandArguments, ParsedShellLine]]:
+def recorded_scripts(line: CrontabLine) -> Iterator[tuple[LeaderCommandArguments, ParsedShellLine]]:
     """Yield the scripts of a line's jobs and all scripts nested in them, each with its job."""
-    for job, root in line.job_scripts:
-        for script in root.all_scripts():
-            yield job, script
-
-
-RULES = (check_pipes, check_filters, check_primary_tests, check_conditions)
+    return ((job, script) for job, root in line.job_scripts for script in root.all_scripts())

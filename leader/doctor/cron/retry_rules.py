@@ -1,14 +1,23 @@
 """Rules for jobs with retries, and for `--force` in a crontab."""
 
 import re
-from collections.abc import Iterator
 
 from leader.base.durations import format_duration
 from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
-from leader.doctor.cron.finding import CRITICAL, WARNING, CrontabFinding
+from leader.doctor import (
+    CRITICAL,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.rule import (
+    Scope,
+    ShellCommand,
+    rule,
+)
 from leader.jobs.crontab.dialects import shortest_period_ms
 from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name
-from leader.jobs.crontab.parser import ParsedCrontab
+from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
 HARMLESS_REDIRECT = re.compile(r"[\d&]*(?:>>.*|[<>]&(?:\d+|-)|[<>]\|?/dev/null)|2>.*")
 """Appending, copying a descriptor, /dev/null, and standard error, which is a log of all attempts anyway."""
@@ -16,18 +25,14 @@ LOG_PROGRAMS = {"logger", "systemd-cat", "mail", "mailx", "ts"}
 """Programs that read a log, in which the output of all attempts is welcome."""
 
 
-def check_retry_redirections(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING)
+def check_retry_redirections(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a redirection or pipe outside a `leader once` that retries, which all its attempts share."""
-    for line in crontab.calling:
-        if line.script and _has_shared_stream(line.script, line.script.tree, is_shared=False):
-            yield CrontabFinding(
-                WARNING,
-                "crontab-retry-redirect",
-                line.entry.number,
-                "a redirection or pipe is outside a guard that retries",
-                "all attempts share it, so the output of a failed attempt stays in front of the next one's",
-                "move it inside the quotes of -c",
-            )
+    if line.script and _has_shared_stream(line.script, line.script.tree, is_shared=False):
+        summary = "a redirection or pipe is outside a guard that retries"
+        remedy = "move it inside the quotes of -c"
+        impact = "all attempts share it, so the output of a failed attempt stays in front of the next one's"
+        yield DoctorFinding(WARNING, "crontab-retry-redirect", summary, impact, remedy)
 
 
 def _has_shared_stream(script: ParsedShellLine, commands: ShellCommandList, *, is_shared: bool) -> bool:
@@ -41,9 +46,8 @@ def _has_shared_stream(script: ParsedShellLine, commands: ShellCommandList, *, i
     return False
 
 
-def _retries_in_shared_stream(
-    script: ParsedShellLine, part: SimpleShellCommand | CompoundShellCommand, *, is_shared: bool
-) -> bool:
+def _retries_in_shared_stream(script: ParsedShellLine, part: ShellCommand, *, is_shared: bool) -> bool:
+    """Search one command. In `{ leader once --retries 2 a -- x; } > f`, the braces pass their stream on."""
     if isinstance(part, CompoundShellCommand):
         return any(_has_shared_stream(script, body, is_shared=is_shared) for body in part.lists)
     call, inner = script.calls.get(id(part)), script.nested.get(id(part))
@@ -52,52 +56,47 @@ def _retries_in_shared_stream(
     return inner is not None and _has_shared_stream(inner, inner.tree, is_shared=is_shared)
 
 
-def _is_log_program(part: SimpleShellCommand | CompoundShellCommand) -> bool:
+def _is_log_program(part: ShellCommand) -> bool:
     return isinstance(part, SimpleShellCommand) and command_name(part) in LOG_PROGRAMS
 
 
-def check_retry_delays(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED)
+def check_retry_delays(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report retries whose delays alone reach the job's next scheduled run."""
-    for line in crontab.guarded:
-        for job in line.once_jobs:
-            total_ms = sum(job.retry_delays_ms)
-            period_ms = shortest_period_ms(line.entry.schedule) if total_ms else None
-            if period_ms is None or total_ms < period_ms:
-                continue
-            summary = (
-                f"the retries wait for {format_duration(total_ms)} in all, "
-                f"but the next run can be due after {format_duration(period_ms)}"
-            )
-            impact = "that run cancels the remaining retries, and the failure raises an alert"
-            if job.skips_overlapping_runs:
-                impact = "scheduled runs are skipped meanwhile"
-            elif job.settings.has_lock:
-                impact = "it keeps its lock meanwhile, so other runs wait or are skipped"
-            remedy = "use fewer retries or a shorter delay"
-            yield CrontabFinding(WARNING, "crontab-retry-delay", line.entry.number, summary, impact, remedy)
+    for job in line.once_jobs:
+        total_ms = sum(job.retry_delays_ms)
+        period_ms = shortest_period_ms(line.entry.schedule) if total_ms else None
+        if period_ms is None or total_ms < period_ms:
+            continue
+        summary = (
+            f"the retries wait for {format_duration(total_ms)} in all, "
+            f"but the next run can be due after {format_duration(period_ms)}"
+        )
+        impact = "that run cancels the remaining retries, and the failure raises an alert"
+        if job.skips_overlapping_runs:
+            impact = "scheduled runs are skipped meanwhile"
+        elif job.settings.has_lock:
+            impact = "it keeps its lock meanwhile, so other runs wait or are skipped"
+        remedy = "use fewer retries or a shorter delay"
+        yield DoctorFinding(WARNING, "crontab-retry-delay", summary, impact, remedy)
 
 
-def check_delay_without_retries(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED)
+def check_delay_without_retries(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a retry delay on a line that has no retries. A delay for the whole crontab is not reported."""
-    for line in crontab.guarded:
-        is_on_line = line.job is None or "LEADER_RETRY_DELAY" in line.assignments
-        if is_on_line and any(
-            job.values.get("--retry-delay") and not job.retry_delays_ms for job in line.once_jobs
-        ):
-            summary, impact = "the retry delay does nothing here", "the job has no retries"
-            remedy = "add LEADER_RETRIES=N" if line.job else "add --retries N"
-            yield CrontabFinding(
-                WARNING, "crontab-setting-ignored", line.entry.number, summary, impact, remedy
-            )
+    is_on_line = line.job is None or "LEADER_RETRY_DELAY" in line.assignments
+    if is_on_line and any(
+        job.values.get("--retry-delay") and not job.retry_delays_ms for job in line.once_jobs
+    ):
+        summary, impact = "the retry delay does nothing here", "the job has no retries"
+        remedy = "add LEADER_RETRIES=N" if line.job else "add --retries N"
+        yield DoctorFinding(WARNING, "crontab-setting-ignored", summary, impact, remedy)
 
 
-def check_forced_runs(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING)
+def check_forced_runs(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report `leader once --force`, which is meant for an operator's single run."""
-    for line in crontab.calling:
-        if any(call.name == "once" and "--force" in call.parsed.values for _, call in line.calls):
-            summary, impact = "--force switches the guard off", "so the job runs on every node"
-            remedy = "remove it, and use leader job run JOB for a manual run"
-            yield CrontabFinding(CRITICAL, "crontab-forced", line.entry.number, summary, impact, remedy)
-
-
-RULES = (check_retry_redirections, check_retry_delays, check_delay_without_retries, check_forced_runs)
+    if any(call.name == "once" and "--force" in call.parsed.values for _, call in line.calls):
+        summary, impact = "--force switches the guard off", "so the job runs on every node"
+        remedy = "remove it, and use leader job run JOB for a manual run"
+        yield DoctorFinding(CRITICAL, "crontab-forced", summary, impact, remedy)

@@ -6,7 +6,18 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from leader.base.shell_parser import TextEdit, tokenize
-from leader.doctor.cron.finding import CRITICAL, USUAL_PATH, WARNING, CrontabFinding, format_line_numbers
+from leader.doctor import (
+    CRITICAL,
+    WARNING,
+    DoctorFinding,
+    Findings,
+)
+from leader.doctor.cron.rule import (
+    USUAL_PATH,
+    Scope,
+    format_line_numbers,
+    rule,
+)
 from leader.jobs.crontab.guarded_lines import ParsedShellLine, command_name, simple_commands
 from leader.jobs.crontab.parser import CRONTAB_VARIABLES, CrontabLine, ParsedCrontab
 from leader.jobs.crontab.syntax import ONCE_SHELL, CrontabVariable
@@ -18,73 +29,75 @@ BASH_OPERATOR = re.compile(r"&>>?|<<<|(?<!\$)\{[\w./-]{0,80}(?:,|\.\.)[\w.,/-]{0
 QUOTED_OR_ESCAPED = re.compile(r"""(?P<double>"(?:[^"\\]|\\.)*+")|'[^']*'|\\.""")
 
 
-def check_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.SETTINGS)
+def check_shell(crontab: ParsedCrontab, setting: CrontabVariable) -> Findings:
     """Report a SHELL= setting that names a missing program.
 
     Also report SHELL=leader-once if this cron implementation does not apply SHELL to every line.
     """
     host = crontab.host
-    for setting in crontab.crontab.settings:
-        if setting.name != "SHELL":
-            continue
-        is_once = _shell_name(setting) == ONCE_SHELL
-        if is_once and not host.cron.supports_shell:
-            summary = f"{host.cron.name} does not start every line with the program that SHELL= names"
-            impact, remedy = (
-                "some lines would run on every node",
-                "guard each line on its own: leader once JOB -c 'LINE'",
-            )
-            yield CrontabFinding(CRITICAL, "crontab-shell-unfit", setting.number, summary, impact, remedy)
-        elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
-            name = (setting.value.split() or [""])[0].rpartition("/")[2]
-            paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
-            paths += [host.once_shell] if name == ONCE_SHELL else []
-            path = next((path for path in paths if name and host.has_program(path, "")), "")
-            impact = (
-                "cron treats everything after the = as a program's path, and runs no line if it is missing"
-            )
-            remedy = "" if path else "install it on every node first, or name another one by its full path"
-            edits = (TextEdit(0, len(setting.line), f"SHELL={path}"),) if path else ()
-            summary = f"there is no program {setting.value!r}"
-            yield CrontabFinding(CRITICAL, "crontab-shell", setting.number, summary, impact, remedy, edits)
+    if setting.name != "SHELL":
+        return
+    if _shell_name(setting) == ONCE_SHELL and not host.cron.supports_shell:
+        summary = f"{host.cron.name} does not start every line with the program that SHELL= names"
+        impact = "some lines would run on every node"
+        remedy = "guard each line on its own: leader once JOB -c 'LINE'"
+        yield DoctorFinding(CRITICAL, "crontab-shell-unfit", summary, impact, remedy)
+    elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
+        path, summary = _find_shell(crontab, setting), f"there is no program {setting.value!r}"
+        impact = "cron treats everything after the = as a program's path, and runs no line if it is missing"
+        remedy = "" if path else "install it on every node first, or name another one by its full path"
+        edits = (TextEdit(0, len(setting.line), f"SHELL={path}"),) if path else ()
+        yield DoctorFinding(CRITICAL, "crontab-shell", summary, impact, remedy, edits)
 
 
-def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report a misplaced SHELL=leader-once setting that leaves jobs running on every node.
+def _find_shell(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
+    """Return the program that a setting probably means, such as /bin/bash for `SHELL=bash -e`, or ""."""
+    name = (setting.value.split() or [""])[0].rpartition("/")[2]
+    paths = [f"{folder}/{name}" for folder in reversed(USUAL_PATH.split(":"))]
+    paths += [crontab.host.once_shell] if name == ONCE_SHELL else []
+    return next((path for path in paths if name and crontab.host.has_program(path, "")), "")
 
-    Either a later SHELL= line overrides the setting, or the setting comes after all jobs.
-    """
-    sections = _shell_sections(crontab)
+
+@rule(Scope.FILE)
+def check_guard_scope(crontab: ParsedCrontab) -> Findings:
+    """Report a SHELL=leader-once that a later SHELL= overrides, or else one that comes after all jobs."""
+    yield from (overrides := list(_overriding_shells(crontab)))
+    guards = [setting for setting, _ in _shell_sections(crontab) if _shell_name(setting) == ONCE_SHELL]
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
-    guard, severity, is_overridden = None, CRITICAL, False
-    for setting, lines in sections:
-        unguarded = [line for line in lines if not line.is_guarded]
+    has_unguarded_jobs = len(crontab.guarded) < len(crontab.lines)
+    if guards and has_unguarded_jobs and not (is_used or overrides):
+        summary, number = f"SHELL={guards[-1].value} guards no line", guards[-1].number
+        impact = "it applies only to the lines below it, so the jobs above it run on every node"
+        remedy = "move it above the jobs that must run on one node, or delete it"
+        yield DoctorFinding(CRITICAL, "crontab-shell-unused", summary, impact, remedy, number=number)
+
+
+def _overriding_shells(crontab: ParsedCrontab) -> Findings:
+    """Report each SHELL= below the guard that has unguarded lines.
+
+    A `SHELL=/bin/bash` that cancels the guard before any job is surely a mistake. So is one whose lines have
+    settings such as LEADER_JOB. Any other may begin a section for every node, and is only a warning.
+    """
+    guard, guards_jobs = None, False
+    for setting, lines in _shell_sections(crontab):
         if _shell_name(setting) == ONCE_SHELL:
-            guard, severity = setting, WARNING if lines else CRITICAL
-        elif guard and unguarded:
+            guard, guards_jobs = setting, bool(lines)
+        elif guard and (unguarded := [line for line in lines if not line.is_guarded]):
+            has_settings = any(name in CRONTAB_VARIABLES for line in unguarded for name in line.assignments)
+            severity = WARNING if guards_jobs and not has_settings else CRITICAL
             summary = f"SHELL={setting.value} overrides the guard in line {guard.number}"
             impact = f"every node runs {format_line_numbers(unguarded)}"
             remedy = f"{_keep_shell_remedy(crontab, setting)}; move jobs for every node to another file"
-            # A section for every node may be intended, but not if its lines have settings of the guard.
-            has_settings = any(name in CRONTAB_VARIABLES for line in unguarded for name in line.assignments)
-            yield CrontabFinding(
-                CRITICAL if has_settings else severity,
-                SHELL_OVERRIDDEN,
-                setting.number,
-                summary,
-                impact,
-                remedy,
-            )
-            is_overridden = True
-    if guard and not (is_used or is_overridden) and len(crontab.guarded) < len(crontab.lines):
-        summary = f"SHELL={guard.value} guards no line"
-        impact = "it applies only to the lines below it, so the jobs above it run on every node"
-        remedy = "move it above the jobs that must run on one node, or delete it"
-        yield CrontabFinding(CRITICAL, "crontab-shell-unused", guard.number, summary, impact, remedy)
+            yield DoctorFinding(severity, SHELL_OVERRIDDEN, summary, impact, remedy, number=setting.number)
 
 
-def check_replaced_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report a SHELL= that has no effect because SHELL=leader-once follows it."""
+@rule(Scope.FILE)
+def check_replaced_shell(crontab: ParsedCrontab) -> Findings:
+    """Report a SHELL= that has no effect because SHELL=leader-once follows it.
+
+    `SHELL=/bin/bash` directly above the guard looks as if bash ran the jobs, but /bin/sh does.
+    """
     for (setting, own_lines), (guard, lines) in pairwise(_shell_sections(crontab)):
         if own_lines or _shell_name(setting) in ("sh", "dash", ONCE_SHELL):
             continue
@@ -93,7 +106,9 @@ def check_replaced_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
             summary = f"the guard in line {guard.number} replaces SHELL={setting.value}"
             impact = f"/bin/sh runs {format_line_numbers(changed)} instead"
             remedy = _keep_shell_remedy(crontab, setting)
-            yield CrontabFinding(WARNING, "crontab-shell-replaced", setting.number, summary, impact, remedy)
+            yield DoctorFinding(
+                WARNING, "crontab-shell-replaced", summary, impact, remedy, number=setting.number
+            )
 
 
 def _shell_sections(crontab: ParsedCrontab) -> list[tuple[CrontabVariable, list[CrontabLine]]]:
@@ -101,7 +116,7 @@ def _shell_sections(crontab: ParsedCrontab) -> list[tuple[CrontabVariable, list[
     settings = [setting for setting in crontab.crontab.settings if setting.name == "SHELL"]
     sections = [(setting, list[CrontabLine]()) for setting in settings]
     for line in crontab.lines:
-        if count := bisect(settings, line.entry.number, key=lambda setting: setting.number):
+        if count := bisect(settings, line.number, key=lambda setting: setting.number):
             sections[count - 1][1].append(line)
     return sections
 
@@ -116,48 +131,46 @@ def _keep_shell_remedy(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
     return f"delete line {setting.number}, and start each command with LEADER_SHELL={setting.value}"
 
 
-def check_bash_syntax(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED)
+def check_bash_syntax(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report bash-only syntax in leader-only jobs that will be executed by the dash shell."""
-    for line in crontab.guarded:
-        for script, shell in _scripts_with_shells(line):
-            syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""
-            if not syntax:
-                continue
-            impact = "the command fails or does something else"
-            if syntax.startswith("&>"):
-                impact = "dash starts the command in the background, so its failure counts as success"
-            summary = f"{syntax} is bash syntax, but dash runs this command"
-            remedy = _bash_remedy(crontab, line) if script is line.script else "run it with bash -c 'LINE'"
-            yield CrontabFinding(WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, remedy)
+    for script, shell in _scripts_with_shells(line):
+        syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""
+        if not syntax:
+            continue
+        impact = "the command fails or does something else"
+        if syntax.startswith("&>"):
+            impact = "dash starts the command in the background, so its failure counts as success"
+        summary = f"{syntax} is bash syntax, but dash runs this command"
+        remedy = _bash_remedy(crontab, line) if script is line.script else "run it with bash -c 'LINE'"
+        yield DoctorFinding(WARNING, "crontab-bash-syntax", summary, impact, remedy)
 
 
-def check_bash_redirects(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED, is_advisory=True)
+def check_bash_redirects(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report `>& FILE` under dash, which accepts only a descriptor's number or `-` there."""
-    for line in crontab.guarded:
-        edits = tuple(
-            edit
-            for script, shell in _scripts_with_shells(line)
-            if crontab.host.is_dash(shell)
-            for operator, target in pairwise(tokenize(script.text.text, is_dash=True))
-            if operator.raw == ">&" and not (target.text.isdecimal() or target.text == "-")
-            for edit in (
-                script.text.replace_range(operator.start, operator.end, ">"),
-                script.text.insert_after(target.end, " 2>&1"),
-            )
+    edits = tuple(
+        edit
+        for script, shell in _scripts_with_shells(line)
+        if crontab.host.is_dash(shell)
+        for operator, target in pairwise(tokenize(script.text.text, is_dash=True))
+        if operator.raw == ">&" and not (target.text.isdecimal() or target.text == "-")
+        for edit in (
+            script.text.replace_range(operator.start, operator.end, ">"),
+            script.text.insert_after(target.end, " 2>&1"),
         )
-        if edits:
-            summary = ">& FILE is bash syntax, but dash runs this command"
-            impact = "dash ends with a syntax error, and does not start the command"
-            yield CrontabFinding(
-                WARNING, "crontab-bash-syntax", line.entry.number, summary, impact, edits=edits
-            )
+    )
+    if edits:
+        summary = ">& FILE is bash syntax, but dash runs this command"
+        impact = "dash ends with a syntax error, and does not start the command"
+        yield DoctorFinding(WARNING, "crontab-bash-syntax", summary, impact, edits=edits)
 
 
 def _bash_remedy(crontab: ParsedCrontab, line: CrontabLine) -> str:
     if line.shell == ONCE_SHELL and not crontab.host.cron.supports_variables:
         return "start the command with: LEADER_SHELL=/bin/bash;"
     variable = "LEADER_SHELL" if line.shell == ONCE_SHELL else "SHELL"
-    return f"put this above line {line.entry.number}: {variable}=/bin/bash"
+    return f"put this above line {line.number}: {variable}=/bin/bash"
 
 
 def _scripts_with_shells(line: CrontabLine) -> Iterator[tuple[ParsedShellLine, str]]:
@@ -187,6 +200,3 @@ def _bash_syntax(script: ParsedShellLine) -> Iterator[str]:
             yield "=="
         elif name == "set" and "pipefail" in words:
             yield "pipefail"
-
-
-RULES = (check_shell, check_guard_scope, check_replaced_shell, check_bash_syntax, check_bash_redirects)

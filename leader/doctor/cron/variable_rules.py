@@ -9,8 +9,20 @@ from leader.base.immutable import immutable
 from leader.base.paths import choose_client_socket
 from leader.base.shell_parser import ShellToken, TextEdit
 from leader.config.keys import API, JOBS, VARIABLES
-from leader.doctor import FindingSeverity
-from leader.doctor.cron.finding import CRITICAL, INFO, USUAL_PATH, WARNING, CrontabFinding
+from leader.doctor import (
+    CRITICAL,
+    INFO,
+    WARNING,
+    DoctorFinding,
+    Findings,
+    FindingSeverity,
+)
+from leader.doctor.cron.rule import (
+    USUAL_PATH,
+    Scope,
+    all_commands,
+    rule,
+)
 from leader.jobs.crontab.claiming_lines import find_ask_reason
 from leader.jobs.crontab.guarded_lines import (
     ASSIGNMENT,
@@ -21,7 +33,7 @@ from leader.jobs.crontab.guarded_lines import (
 )
 from leader.jobs.crontab.inventory_lines import read_alert_after
 from leader.jobs.crontab.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, CrontabLine, ParsedCrontab
-from leader.jobs.crontab.syntax import ONCE_SHELL
+from leader.jobs.crontab.syntax import ONCE_SHELL, CrontabVariable
 from leader.model.inventory import SETTING_IGNORED
 
 ONCE_VARIABLES = ("LEADER_JOB", "LEADER_ELECTION", "LEADER_SHELL", *JOB_SETTING_OPTIONS)
@@ -44,30 +56,46 @@ MIN_SIMILARITY = 0.85
 """High enough that the shared prefix alone is no match."""
 
 
-def check_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_socket(crontab: ParsedCrontab) -> Findings:
+    """Report the first line that will not find the running agent's socket. One setting repairs them all."""
+    socket, supports_variables = crontab.host.socket, crontab.host.cron.supports_variables
+    for line in crontab.lines if socket else ():
+        client_socket = choose_client_socket(line.entry.settings if supports_variables else {})
+        uses_agent = line.calls or line.shell == ONCE_SHELL
+        if not uses_agent or client_socket == socket or SELECTS_SOCKET.search(line.entry.line):
+            continue
+        summary = f"the agent listens at {socket}, but cron jobs connect to {client_socket}"
+        why = "cron does not have the environment that the agent was started in, so the job runs on no node"
+        remedy = f"put this above line {line.number}: LEADER_SOCKET={socket}"
+        if not supports_variables:
+            remedy = f"write it at the start of each line: LEADER_SOCKET={socket} COMMAND"
+        yield DoctorFinding(CRITICAL, "crontab-socket", summary, why, remedy, number=line.number)
+        return
+
+
+@rule(Scope.SETTINGS)
+def check_variables(crontab: ParsedCrontab, setting: CrontabVariable) -> Findings:
     """Report variables that cron ignores or misreads."""
     cron = crontab.host.cron
-    for setting in crontab.crontab.settings:
-        if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
-            path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
-            impact = "cron expands no variables there, so those directories are not searched"
-            remedy = "list the directories in full" if "$" in path else ""
-            edits = () if "$" in path else (TextEdit(0, len(setting.line), f"PATH={path}"),)
-            yield CrontabFinding(
-                WARNING, "crontab-path-unexpanded", setting.number, "PATH has a $", impact, remedy, edits
-            )
-        if setting.name == "CRON_TZ" and not cron.supports_time_zone:
-            impact = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
-            remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
-            yield CrontabFinding(
-                WARNING, "crontab-zone-ignored", setting.number, "CRON_TZ does nothing here", impact, remedy
-            )
+    if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
+        path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
+        impact = "cron expands no variables there, so those directories are not searched"
+        remedy = "list the directories in full" if "$" in path else ""
+        edits = () if "$" in path else (TextEdit(0, len(setting.line), f"PATH={path}"),)
+        yield DoctorFinding(WARNING, "crontab-path-unexpanded", "PATH has a $", impact, remedy, edits)
+    if setting.name == "CRON_TZ" and not cron.supports_time_zone:
+        impact = f"{cron.name} keeps the machine's own time zone, so jobs may start at unintended times"
+        remedy = f"delete line {setting.number}, and write the times in the zone of the machine"
+        yield DoctorFinding(WARNING, "crontab-zone-ignored", "CRON_TZ does nothing here", impact, remedy)
 
 
-def check_tz_variable(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_tz_variable(crontab: ParsedCrontab) -> Findings:
     """Report a `TZ=` above jobs that no `CRON_TZ` schedules. It is a note, since the commands may need it."""
     cron = crontab.host.cron
     entries = (line.entry for line in crontab.checked_lines if cron.schedules_ignore_tz)
+    # The values of TZ that apply to a scheduled line without CRON_TZ.
     zones = {entry.settings.get("TZ") for entry in entries if entry.schedule and not entry.zone_name(cron)}
     for setting in crontab.crontab.settings:
         if setting.name == "TZ" and setting.value and setting.value in zones:
@@ -75,10 +103,65 @@ def check_tz_variable(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
             impact = f"{cron.name} starts those jobs by its own time zone"
             change = f"add CRON_TZ={setting.value}" if cron.supports_time_zone else "convert them to cron's"
             remedy = f"if the times are meant in the zone of this TZ, {change}"
-            yield CrontabFinding(INFO, "crontab-zone-ignored", setting.number, summary, impact, remedy)
+            yield DoctorFinding(INFO, "crontab-zone-ignored", summary, impact, remedy, number=setting.number)
 
 
-def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.CALLING)
+def check_assignments_without_shell(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report settings in a command, such as LEADER_MAX_RUN, that work only under SHELL=leader-once.
+
+    In `LEADER_MAX_RUN=1h leader is-leader && job`, it is surely meant for the guard, so it is critical. Any
+    other, as in `leader is-leader && LEADER_MAX_RUN=1h job.sh`, may be meant for a script.
+    """
+    if line.script is None or line.job or ONCE_SHELL in line.entry.line:
+        return
+    own = line.assignments if _is_plain(line) else {}
+    for name in dict.fromkeys(found.name for found in _assignments(line.script)):
+        is_setting = name in JOB_SETTING_OPTIONS or (name == "LEADER_ELECTION" and name in own)
+        if is_setting and not _obeys(crontab, line, name, own.get(name)):
+            yield _ignored_setting(CRITICAL if name in own else WARNING, line.number, name)
+
+
+@rule(Scope.FILE)
+def check_settings_without_shell(crontab: ParsedCrontab) -> Findings:
+    """Report a line such as `LEADER_MAX_RUN=1h` in a file that has guards, but never uses leader-once."""
+    uses_once_shell = ONCE_SHELL in crontab.text or any(line.job for line in crontab.lines)
+    for setting in crontab.crontab.settings if crontab.calling and not uses_once_shell else ():
+        obeyed = (_obeys(crontab, line, setting.name, setting.value) for line in crontab.calling)
+        if setting.name in JOB_SETTING_OPTIONS and not any(obeyed):
+            yield _ignored_setting(WARNING, setting.number, setting.name)
+
+
+def _obeys(crontab: ParsedCrontab, line: CrontabLine, name: str, value: str | None) -> bool:
+    """Return whether an `is-leader` line does what a setting says. `value` is None if its guard lacks it.
+
+    A line that claims its runs skips overlapping ones, so it obeys `LEADER_OVERLAP=skip`. An empty value and
+    `LEADER_OVERLAP=allow` ask for nothing.
+    """
+    if not _is_plain(line) or line.script is None:
+        return False
+    _, call = line.calls[0]
+    match name, value:
+        case "LEADER_OVERLAP", "skip":
+            return find_ask_reason(line.script, call, crontab.host.cron) is None
+        case "LEADER_ELECTION", _:
+            return "$" in call.election or call.election == (value or "default")
+    return name == ALERT_AFTER.variable or value == "" or (name, value) == ("LEADER_OVERLAP", "allow")
+
+
+def _ignored_setting(severity: FindingSeverity, number: int, name: str) -> DoctorFinding:
+    summary, impact = f"{name} does nothing here", "only leader-once reads it"
+    if name == "LEADER_OVERLAP":
+        impact = "outside leader-once it works only as skip, before an is-leader call that claims its runs"
+    if name == "LEADER_ELECTION":
+        remedy = "name the election in the call: leader is-leader ELECTION"
+    else:
+        remedy = f"pass {JOB_SETTING_OPTIONS[name]} to leader once instead"
+    return DoctorFinding(severity, SETTING_IGNORED, summary, impact, remedy, number=number)
+
+
+@rule(Scope.FILE)
+def check_once_variables(crontab: ParsedCrontab) -> Findings:
     """Report standalone `LEADER_*=value` crontab lines that have no effect.
 
     LEADER_JOB works only on the same line as the job's command. The other variables have no effect if the
@@ -96,12 +179,13 @@ def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
             continue
         summary = f"{setting.name} does nothing here"
         remedy = f"write it at the start of {position}: {setting.name}={setting.value} COMMAND"
-        yield CrontabFinding(WARNING, SETTING_IGNORED, setting.number, summary, impact, remedy)
+        yield DoctorFinding(WARNING, SETTING_IGNORED, summary, impact, remedy, number=setting.number)
 
 
-def check_inherited_parents(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_inherited_parents(crontab: ParsedCrontab) -> Findings:
     """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone."""
-    last_number = max((line.entry.number for line in crontab.lines if line.job), default=0)
+    last_number = max((line.number for line in crontab.lines if line.job), default=0)
     for setting in crontab.crontab.settings if crontab.host.cron.supports_variables else ():
         if setting.name == "LEADER_NEEDS" and setting.value and setting.number < last_number:
             summary = "LEADER_NEEDS is on a line of its own"
@@ -109,44 +193,49 @@ def check_inherited_parents(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
             remedy = (
                 f"write it in each line that needs it: LEADER_NEEDS={''.join(setting.value.split())} COMMAND"
             )
-            yield CrontabFinding(WARNING, "crontab-parent-inherited", setting.number, summary, impact, remedy)
+            yield DoctorFinding(
+                WARNING, "crontab-parent-inherited", summary, impact, remedy, number=setting.number
+            )
 
 
-def check_trailing_variables(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_trailing_variables(crontab: ParsedCrontab) -> Findings:
     """Report settings of leader-once that come after the last job."""
-    last_number = max((line.entry.number for line in crontab.lines), default=0)
+    last_number = max((line.number for line in crontab.lines), default=0)
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
     for setting in crontab.crontab.settings if is_used else ():
         # An empty value resets the setting for lines that are appended later.
         if setting.name in ONCE_VARIABLES and setting.value and setting.number > last_number:
             summary, impact = f"{setting.name} does nothing here", "it applies only to the lines below it"
             remedy = "move it above the jobs that it is meant for"
-            yield CrontabFinding(WARNING, SETTING_IGNORED, setting.number, summary, impact, remedy)
+            yield DoctorFinding(WARNING, SETTING_IGNORED, summary, impact, remedy, number=setting.number)
 
 
-def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report job settings such as `LEADER_JOB=x` that are not at the start of the crontab command."""
-    for line in crontab.lines:
-        if not (line.script and (line.job or _is_plain(line))):
-            continue
-        misplaced = [found for found in _assignments(line.script) if _is_ignored(line, found)]
-        if not misplaced:
-            continue
-        names = list(dict.fromkeys(found.name for found in misplaced))
-        summary = (
-            f"{', '.join(names)} {'comes' if len(names) == 1 else 'come'} after the line's first command"
-        )
-        severity, guard = WARNING, ONCE_SHELL if line.job else "is-leader"
-        impact = f"{guard} reads only variables set before it, and env and export are commands too"
-        if names == ["LEADER_JOB"] and not line.job:  # it is only the short name
-            severity, impact = INFO, "each edit starts a new history; this fix does too, and ends a disable"
-        settings = "".join(dict.fromkeys(f"{found.word.raw}; " for found in misplaced))
-        removals = [found.removal for found in misplaced if found.removal]
-        if len(removals) == len(misplaced):
-            remedy, edits = "", (TextEdit(line.entry.start, line.entry.start, settings), *removals)
-        else:
-            remedy, edits = f"start the line with: {settings}COMMAND", ()
-        yield CrontabFinding(severity, SETTING_IGNORED, line.entry.number, summary, impact, remedy, edits)
+@rule(Scope.LINES)
+def check_variable_position(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
+    """Report job settings such as `LEADER_JOB=x` that are not at the start of the crontab command.
+
+    `cd /srv && LEADER_JOB=x job` becomes `LEADER_JOB=x; cd /srv && job`. If an assignment cannot simply be
+    moved, as after `export`, the remedy only says how the line must start.
+    """
+    if not (line.script and (line.job or _is_plain(line))):
+        return
+    misplaced = [found for found in _assignments(line.script) if _is_ignored(line, found)]
+    if not misplaced:
+        return
+    names = list(dict.fromkeys(found.name for found in misplaced))
+    summary = f"{', '.join(names)} {'comes' if len(names) == 1 else 'come'} after the line's first command"
+    severity, guard = WARNING, ONCE_SHELL if line.job else "is-leader"
+    impact = f"{guard} reads only variables set before it, and env and export are commands too"
+    if names == ["LEADER_JOB"] and not line.job:  # it is only the short name
+        severity, impact = INFO, "each edit starts a new history; this fix does too, and ends a disable"
+    settings = "".join(dict.fromkeys(f"{found.word.raw}; " for found in misplaced))
+    removals = [found.removal for found in misplaced if found.removal]
+    if len(removals) == len(misplaced):
+        remedy, edits = "", (TextEdit(line.entry.start, line.entry.start, settings), *removals)
+    else:
+        remedy, edits = f"start the line with: {settings}COMMAND", ()
+    yield DoctorFinding(severity, SETTING_IGNORED, summary, impact, remedy, edits)
 
 
 def _is_plain(line: CrontabLine) -> bool:
@@ -154,12 +243,12 @@ def _is_plain(line: CrontabLine) -> bool:
     return not line.job and {call.name for _, call in line.calls} == {"is-leader"}
 
 
-def check_plain_alert_threshold(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED)
+def check_plain_alert_threshold(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report an invalid `LEADER_ALERT_AFTER` of an `is-leader` line. Its guard does not refuse it."""
-    for line in filter(_is_plain, crontab.guarded):
-        if not isinstance(error := read_alert_after(line, crontab.host.cron), int):
-            texts = str(error), "every failure raises an alert", "correct the number"
-            yield CrontabFinding(WARNING, SETTING_IGNORED, line.entry.number, *texts)
+    if _is_plain(line) and not isinstance(error := read_alert_after(line, crontab.host.cron), int):
+        impact = "every failure raises an alert"
+        yield DoctorFinding(WARNING, SETTING_IGNORED, str(error), impact, "correct the number")
 
 
 @immutable
@@ -180,20 +269,19 @@ class _Assignment:
 def _assignments(root: ParsedShellLine) -> Iterator[_Assignment]:
     """Yield the assignments in a line and its nested scripts, including those after `env` or `export`."""
     has_command = False
-    for script in root.all_scripts():
-        for command, _ in simple_commands(script.tree):
-            program, is_prefix = command_name(command), True
-            # Without its assignments, `export` would print the whole environment.
-            is_movable = script is root and program not in EXPORTING_COMMANDS
-            for word in command.words:
-                # A quoted script, as in `nice sh -c 'A=1 job'`, also looks like an assignment once unquoted.
-                if not ASSIGNMENT.match(word.raw if is_prefix or id(command) in script.nested else word.text):
-                    has_command, is_prefix = True, False
-                elif is_prefix or program in WRAPPERS | EXPORTING_COMMANDS:
-                    is_followed = word is not command.words[-1] and script.text.text[word.end].isspace()
-                    can_remove = is_movable and is_followed and ASSIGNMENT.match(word.raw)
-                    removal = script.text.replace_range(word.start, word.end + 1, "") if can_remove else None
-                    yield _Assignment(word, not has_command, removal)
+    for script, command in all_commands(root):
+        program, is_prefix = command_name(command), True
+        # Without its assignments, `export` would print the whole environment.
+        is_movable = script is root and program not in EXPORTING_COMMANDS
+        for word in command.words:
+            # A quoted script, as in `nice sh -c 'A=1 job'`, also looks like an assignment once unquoted.
+            if not ASSIGNMENT.match(word.raw if is_prefix or id(command) in script.nested else word.text):
+                has_command, is_prefix = True, False
+            elif is_prefix or program in WRAPPERS | EXPORTING_COMMANDS:  # not the argument in `make A=1`
+                is_followed = word is not command.words[-1] and script.text.text[word.end].isspace()
+                can_remove = is_movable and is_followed and ASSIGNMENT.match(word.raw)
+                removal = script.text.replace_range(word.start, word.end + 1, "") if can_remove else None
+                yield _Assignment(word, not has_command, removal)
 
 
 def _is_ignored(line: CrontabLine, assignment: _Assignment) -> bool:
@@ -209,30 +297,31 @@ def _is_ignored(line: CrontabLine, assignment: _Assignment) -> bool:
     return not assignment.is_before_first_command and value != line.assignments[name]
 
 
-def check_spaced_assignments(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.GUARDED)
+def check_spaced_assignments(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report `LEADER_JOB = x job`. cron allows such spaces in a line of its own, but the shell does not."""
-    for line in crontab.guarded:
-        if line.script is None:
-            continue
-        edits = tuple(
-            line.script.text.replace_range(*match.span(), "=")
-            for command, _ in simple_commands(line.script.tree)
-            for word in command.words
-            if word.raw in CRONTAB_VARIABLES
-            and command_name(command) in CRONTAB_VARIABLES
-            and (match := SPACED_EQUALS.match(line.script.text.text, word.end))
-        )
-        if edits:
-            summary = "a setting has a space before its ="
-            impact = "the shell takes the setting's name for a program, so the job does not run"
-            yield CrontabFinding(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=edits)
+    if line.script is None:
+        return
+    edits = tuple(
+        line.script.text.replace_range(*match.span(), "=")
+        for command, _ in simple_commands(line.script.tree)
+        for word in command.words
+        if word.raw in CRONTAB_VARIABLES
+        and command_name(command) in CRONTAB_VARIABLES
+        and (match := SPACED_EQUALS.match(line.script.text.text, word.end))
+    )
+    if edits:
+        summary = "a setting has a space before its ="
+        impact = "the shell takes the setting's name for a program, so the job does not run"
+        yield DoctorFinding(CRITICAL, "crontab-syntax", summary, impact, edits=edits)
 
 
-def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
+@rule(Scope.FILE)
+def check_variable_names(crontab: ParsedCrontab) -> Findings:
     """Report unknown or misspelled LEADER_* variable names, unless the crontab's own commands use them."""
     known = KNOWN_VARIABLES | set(VARIABLE_REFERENCE.findall(crontab.text))
     names = [(setting.number, setting.name) for setting in crontab.crontab.settings]
-    names += [(line.entry.number, name) for line in crontab.guarded for name in line.assignments]
+    names += [(line.number, name) for line in crontab.guarded for name in line.assignments]
     for number, name in names:
         if name in known:
             continue
@@ -242,84 +331,4 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
             remedy = f"write {similar[0]}" if similar else f"use one of {', '.join(CRONTAB_VARIABLES)}"
             if name in AGENT_VARIABLES:
                 summary, remedy = f"{name} is not a crontab setting", "set it in the agent's environment"
-            yield CrontabFinding(WARNING, "crontab-setting-unknown", number, summary, impact, remedy)
-
-
-def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report settings such as LEADER_MAX_RUN that a job will ignore.
-
-    Most work only under SHELL=leader-once. One at the start of an `is-leader` line is surely meant for its
-    guard, so it is critical. Any other may be meant for a script.
-    """
-    others = [line for line in crontab.calling if not line.job and ONCE_SHELL not in line.entry.line]
-    for line in others:
-        own = line.assignments if _is_plain(line) else {}
-        for name in dict.fromkeys(found.name for found in _assignments(line.script)) if line.script else ():
-            is_setting = name in JOB_SETTING_OPTIONS or (name == "LEADER_ELECTION" and name in own)
-            if is_setting and not _obeys(crontab, line, name, own.get(name)):
-                yield _ignored_setting(CRITICAL if name in own else WARNING, line.entry.number, name)
-    if others and ONCE_SHELL not in crontab.text and not any(line.job for line in crontab.lines):
-        for setting in (each for each in crontab.crontab.settings if each.name in JOB_SETTING_OPTIONS):
-            if not any(_obeys(crontab, line, setting.name, setting.value) for line in others):
-                yield _ignored_setting(WARNING, setting.number, setting.name)
-
-
-def _obeys(crontab: ParsedCrontab, line: CrontabLine, name: str, value: str | None) -> bool:
-    """Return whether an `is-leader` line does what a setting says. `value` is None if its guard lacks it."""
-    if not _is_plain(line) or line.script is None:
-        return False
-    _, call = line.calls[0]
-    match name, value:
-        case "LEADER_OVERLAP", "skip":
-            return find_ask_reason(line.script, call, crontab.host.cron) is None
-        case "LEADER_ELECTION", _:
-            return "$" in call.election or call.election == (value or "default")
-    return name == ALERT_AFTER.variable or value == "" or (name, value) == ("LEADER_OVERLAP", "allow")
-
-
-def _ignored_setting(severity: FindingSeverity, number: int, name: str) -> CrontabFinding:
-    summary, impact = f"{name} does nothing here", "only leader-once reads it"
-    if name == "LEADER_OVERLAP":
-        impact = "outside leader-once it works only as skip, before an is-leader call that claims its runs"
-    if name == "LEADER_ELECTION":
-        remedy = "name the election in the call: leader is-leader ELECTION"
-    else:
-        remedy = f"pass {JOB_SETTING_OPTIONS[name]} to leader once instead"
-    return CrontabFinding(severity, SETTING_IGNORED, number, summary, impact, remedy)
-
-
-def check_socket(crontab: ParsedCrontab) -> Iterator[CrontabFinding]:
-    """Report lines that will not find the running agent's socket."""
-    supports_variables = crontab.host.cron.supports_variables
-    for line in crontab.lines if crontab.host.socket else ():
-        client_socket = choose_client_socket(line.entry.settings if supports_variables else {})
-        if (
-            (line.calls or line.shell == ONCE_SHELL)
-            and client_socket != crontab.host.socket
-            and not SELECTS_SOCKET.search(line.entry.line)
-        ):
-            summary = f"the agent listens at {crontab.host.socket}, but cron jobs connect to {client_socket}"
-            impact = (
-                "cron does not have the environment that the agent was started in, so the job runs on no node"
-            )
-            setting = f"LEADER_SOCKET={crontab.host.socket}"
-            remedy = f"put this above line {line.entry.number}: {setting}"
-            if not supports_variables:
-                remedy = f"write it at the start of each line: {setting} COMMAND"
-            yield CrontabFinding(CRITICAL, "crontab-socket", line.entry.number, summary, impact, remedy)
-            return
-
-
-RULES = (
-    check_socket,
-    check_variables,
-    check_tz_variable,
-    check_variables_without_shell,
-    check_once_variables,
-    check_inherited_parents,
-    check_trailing_variables,
-    check_variable_position,
-    check_plain_alert_threshold,
-    check_spaced_assignments,
-    check_variable_names,
-)
+            yield DoctorFinding(WARNING, "crontab-setting-unknown", summary, impact, remedy, number=number)

@@ -11,7 +11,7 @@ from leader.fastpath import parse_arguments as read_question
 from leader.guards import fence, once, run
 from leader.guards.crontab_shell import args_for_line
 from leader.guards.line_name import is_once_call
-from leader.guards.options import ParsedArguments, parse_job_arguments
+from leader.guards.options import MissingCommandError, ParsedArguments, parse_job_arguments
 from leader.guards.start import check_line, describe_exec_error, requires_shell, shell_required_message
 from leader.jobs.crontab.guarded_lines import LeaderCommandArguments
 from leader.jobs.crontab.user_lookup import first_name
@@ -41,7 +41,7 @@ def resolve_call(
             case _:
                 return fallback(command, args) if fallback else LeaderCommandArguments()
     except (ArgumentError, UsageError) as why:
-        return LeaderCommandArguments(error=str(why))
+        return LeaderCommandArguments(error=str(why), lacks_command=isinstance(why, MissingCommandError))
 
 
 def resolve_line(line: str, settings: Mapping[str, str], user: str = "") -> LeaderCommandArguments | None:

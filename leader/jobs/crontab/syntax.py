@@ -27,7 +27,10 @@ PLAIN_SETTING = re.compile(r"(?P<name3>[^ \t=#]+)=(?P<value3>[^ \t#]*).*")
 WORD = re.compile(r"[^ \t]+[ \t]*")
 MAIL_OPTION = re.compile(r"-n[ \t]+")
 """cronie's only command option."""
-BAD_OPTION = "an unknown or repeated option precedes the command"
+
+
+class _BadOptionError(CronSyntaxError):
+    """A line has an option that cronie rejects."""
 
 
 @immutable
@@ -77,6 +80,7 @@ class InvalidCrontabLine:
     reason: str
     is_schedule: bool
     """Whether the line looks like an entry with an invalid schedule."""
+    has_bad_option: bool = False
 
 
 @immutable
@@ -127,7 +131,9 @@ def _lines(
             yield _entry(number, line, indent, variables, cron, has_user=has_users)
         except CronSyntaxError as error:
             is_schedule = line[indent] in "@*0123456789"
-            yield InvalidCrontabLine(number, line, str(error), is_schedule)
+            yield InvalidCrontabLine(
+                number, line, str(error), is_schedule, isinstance(error, _BadOptionError)
+            )
 
 
 def _numbered(text: str, cron: CronDialect) -> Iterator[tuple[int, str]]:
@@ -177,7 +183,7 @@ def _entry(
     mail_option = MAIL_OPTION.match(line, start) if cron.supports_mail_option else None
     start = mail_option.end() if mail_option else start
     if cron.supports_mail_option and line.startswith("-", start):
-        raise CronSyntaxError(BAD_OPTION)
+        raise _BadOptionError("an unknown or repeated option precedes the command")
     end = len(line) if cron.percent_ends_command or "#" not in line[start:] else line.index("#", start)
     allows_empty = cron.allows_empty_commands and (line[-1] in " \t" if user else not has_user)
     if start >= end and not allows_empty:

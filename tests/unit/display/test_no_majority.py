@@ -10,7 +10,7 @@ from leader.display.jobs import CUT_OFF_NOTE, cluster_warnings, job_notes, job_s
 from leader.display.short_names import ShortNames
 from leader.display.status import quorum_line
 from leader.display.verdict import verdict_messages
-from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor import DoctorFinding, FindingSeverity, ProblemKey
 from leader.problems.model import Problem
 from tests.unit.display.examples import NO_MAJORITY
 from tests.unit.display.health_examples import ALL_HEALTHY, verdict_of
@@ -67,5 +67,8 @@ def test_next_time_stays_during_an_outage_without_promising_a_start(kind, electi
 def test_doctor_does_not_repeat_its_diagnosis_of_a_server_in_the_verdict():
     """The verdict already lists the server."""
     fault = NO_MAJORITY.instances[-1].problem
-    finding = DoctorFinding(FindingSeverity.CRITICAL, "instance-refused", fault, "", "start it", subject="e")
+    keys = [ProblemKey("server-down", subject="e")]
+    finding = DoctorFinding(
+        FindingSeverity.CRITICAL, "instance-refused", fault, "", "start it", restates=keys
+    )
     assert render(*format_report([finding], [], verdict_of(NO_MAJORITY)), width=200).count(fault) == 1

@@ -15,6 +15,7 @@ from leader.base.snapshot import (
 )
 from leader.config.load import from_document
 from leader.doctor.this_node import AgentDiagnosticData, check_agent
+from leader.errors import AgentUnreachable
 from tests.unit.display.examples import VACANT
 
 VERSION = "1.2.3"
@@ -41,7 +42,7 @@ VIEW = ClusterStatusView(
 
 def agent_data(view: ClusterStatusView, *incidents: StallOrClockJumpView) -> AgentDiagnosticData:
     """Build the diagnostic data of an agent with this status."""
-    return AgentDiagnosticData("/s", pid=7, uid=0, view=view, history=LeadershipHistoryView((), incidents))
+    return AgentDiagnosticData(pid=7, uid=0, view=view, history=LeadershipHistoryView((), incidents))
 
 
 def stall_incident(ms_ago: int) -> StallOrClockJumpView:
@@ -55,9 +56,9 @@ def stall_incident(ms_ago: int) -> StallOrClockJumpView:
     ("facts", "code", "remedy"),
     [
         (
-            AgentDiagnosticData("/s", error="no agent has a socket at /s: start it"),
+            AgentDiagnosticData(AgentUnreachable("no agent has a socket at /s", "try again")),
             "agent-absent",
-            "start it",
+            "try again; if it has ended",
         ),
         (agent_data(replace(VIEW, version="1.0.0")), "agent-version", "reload it: systemctl reload leader"),
         (agent_data(replace(VIEW, unfit="the disk at / is full")), "agent-unfit", "[fitness]"),

@@ -105,7 +105,7 @@ def names_used_by(function, seen: set[str]) -> set[str]:
 
 def test_no_rule_that_the_agent_skips_has_a_critical_finding() -> None:
     """The doctor would know of a loss while health says OK."""
-    assert [rule.__name__ for rule in ADVISORY_RULES if "CRITICAL" in names_used_by(rule, set())] == []
+    assert [rule for rule in ADVISORY_RULES if "CRITICAL" in names_used_by(rule.check, set())] == []
 
 
 def test_agent_publishes_each_critical_finding_of_the_example_faults() -> None:

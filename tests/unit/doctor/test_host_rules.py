@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.cli.doctor import format_report
+from leader.cli.doctor import format_report, list_checks
 from leader.cli.host_facts import collect_host_facts
 from leader.display.table import format_plain
 from leader.doctor import DoctorFinding, FindingSeverity, needs_attention
@@ -95,7 +95,7 @@ def test_report_abridges_notes_and_counts_crontabs() -> None:
     files = [f"/etc/cron.d/app{number}" for number in range(30)]
     found = [DoctorFinding(FindingSeverity.INFO, "crontab-a", file, "why", "remedy") for file in files]
     found.append(DoctorFinding(FindingSeverity.WARNING, "crontab-b", "what", "why", "remedy"))
-    checked = ["the agent", *(f"crontab {file}" for file in files)]
+    checked = list_checks(["the agent"], files, ["safeguards"], lists_crontabs=False)
     assert format_plain(*format_report(found, checked)).splitlines() == [
         "WARNING: the doctor found 1 fault",
         "",
@@ -107,8 +107,15 @@ def test_report_abridges_notes_and_counts_crontabs() -> None:
         "Notes (--verbose explains them)",
         "  crontab-a: /etc/cron.d/app0 (and 29 more)",
         "",
-        "Found: 1 warning, 30 notes. Checked: the agent; 30 crontabs.",
+        "Found: 1 warning, 30 notes. Checked: the agent; safeguards; 30 crontabs.",
     ]
+
+
+@pytest.mark.parametrize(("files", "lists_crontabs"), [(["/a"], False), (["/a", "/b"], True)])
+def test_crontabs_are_named_if_there_is_one_or_all_are_asked_for(files, lists_crontabs) -> None:
+    """That is with --verbose and --json."""
+    checked = list_checks(["the agent"], files, ["safeguards"], lists_crontabs=lists_crontabs)
+    assert checked == ["the agent", *(f"crontab {file}" for file in files), "safeguards"]
 
 
 def test_report_with_only_notes_says_nothing_is_wrong() -> None:

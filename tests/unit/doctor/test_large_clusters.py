@@ -8,8 +8,8 @@ import pytest
 from leader.cli import doctor
 from leader.config.load import from_document
 from leader.display.table import format_plain
-from leader.doctor import DoctorFinding, FindingLine, FindingSeverity
-from leader.doctor.cron.finding import format_line_numbers
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.cron.rule import format_line_numbers
 from leader.doctor.probe import RedisProbeResult
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.membership.entry import NodeRegistryEntry, encode
@@ -31,14 +31,20 @@ def probe_results(nodes: int) -> list[RedisProbeResult]:
 
 def test_finding_lists_the_first_line_numbers_and_counts_the_others() -> None:
     """A note about all lines would otherwise fill several screens."""
-    lines = [SimpleNamespace(entry=SimpleNamespace(number=number)) for number in range(1, 2001)]
+    lines = [SimpleNamespace(number=number) for number in range(1, 2001)]
     assert format_line_numbers(lines) == FIRST_LINES
+
+
+def line_finding(number: int, remedy: str) -> DoctorFinding:
+    """Return the same warning for any line of one crontab."""
+    return DoctorFinding(
+        FindingSeverity.WARNING, "crontab-x", "fault", "why", remedy, file="app", number=number
+    )
 
 
 def test_terminal_lists_the_first_lines_of_a_repeated_finding() -> None:
     """A pipe still gets each finding."""
-    lines = (FindingLine("app", number, "fault") for number in range(1, 2001))
-    found = [DoctorFinding(FindingSeverity.WARNING, "crontab-x", "what", "why", "do", line) for line in lines]
+    found = [line_finding(number, "do") for number in range(1, 2001)]
     assert any(FIRST_LINES in part.text for part in doctor.format_report(found, [], is_terminal=True))
 
 
@@ -50,11 +56,7 @@ def test_terminal_shows_the_first_corrections_of_a_repeated_finding(
     count, is_terminal, shown, omitted
 ) -> None:
     """Each line has a correction of its own, so that 2,000 of them would push the verdict off the screen."""
-    lines = (FindingLine("app", number, "fault") for number in range(1, count + 1))
-    found = [
-        DoctorFinding(FindingSeverity.WARNING, "crontab-x", "what", "why", f"fix {line.number}", line)
-        for line in lines
-    ]
+    found = [line_finding(number, f"fix {number}") for number in range(1, count + 1)]
     text = format_plain(*doctor.format_report(found, [], is_terminal=is_terminal))
     assert re.findall(r"do:  fix (\d+)", text) == [str(number) for number in range(1, shown + 1)]
     assert re.findall(r"and (\d+) more; a pipe", text) == omitted

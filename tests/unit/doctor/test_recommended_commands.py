@@ -11,8 +11,8 @@ import leader
 from leader.alerts.notification_policy import Alert
 from leader.alerts.records import ALERT_SCHEMA
 from leader.base.setting_commands import add_job_user_command
-from leader.doctor.cron_readiness import check_cron_readiness
 from leader.doctor.inventory import check_inventories
+from leader.doctor.nodes import check_cron_readiness
 from leader.membership.entry import NodeRegistryEntry
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.model.inventory import IncompleteScanReason

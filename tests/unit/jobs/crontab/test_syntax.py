@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.jobs.crontab.dialects import BUSYBOX, CRONIE, DEBIAN, LEADER_CRON
-from leader.jobs.crontab.syntax import BAD_OPTION, parse_crontab
+from leader.jobs.crontab.syntax import parse_crontab
 
 MISSING = "the command is missing"
 STRICT = replace(DEBIAN, allows_empty_values=False, allows_empty_commands=False)
@@ -53,7 +53,7 @@ def read(cron, line, *, has_users=True):
         (BUSYBOX, "0 2 * * * app job # note", ("app", "job ")),
         (CRONIE, "-@daily app job", ("app", "job")),
         (CRONIE, "@daily app -n job", ("app", "job")),
-        (CRONIE, "@daily app -n -n job", BAD_OPTION),
+        (CRONIE, "@daily app -n -n job", "an unknown or repeated option precedes the command"),
         (DEBIAN, "@daily app -n job", ("app", "-n job")),
         (DEBIAN, "0 2 * * * * job", "a sixth * follows the schedule"),
         (STRICT, "@daily app ", MISSING),
