@@ -30,7 +30,9 @@ FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", c
 @pytest.mark.parametrize(
     ("fields", "has_command"), [({}, False), ({"own_remedy": "restart it"}, True), ({"job": "pay"}, True)]
 )
-def test_status_command_is_left_out_only_if_the_advice_is_the_remedy(fields: dict, has_command: bool) -> None:
+def test_status_command_is_left_out_only_if_the_advice_is_the_remedy(
+    fields: dict, *, has_command: bool
+) -> None:
     """After "run: leader resume", it would look like a part of that command."""
     problem = Problem("no-spare", "a fault", advice="run: leader resume", command="leader status", **fields)
     line = format_line(Notification(Alert(problem, 0), True, False))
