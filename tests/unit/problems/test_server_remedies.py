@@ -163,3 +163,8 @@ def test_new_machine_with_the_address_of_a_dead_one_hosts_its_server() -> None:
 
     entries = entry("new", 2, "x:1/0"), entry("old", 1, "x:1/0"), entry("both", 1, "y:1/0", "y:2/0")
     assert find_server_nodes(entries, {"x:1/0": "x", "y:1/0": "y1", "y:2/0": "y2"}) == {"x": "new"}
+
+
+def test_problem_of_a_server_has_the_kind_of_its_failure() -> None:
+    """The doctor compares it with the failure that its own probe has found."""
+    assert find_problems(with_faults(SYSTEMD, c="password"))[0].variant == "not-authenticated"

@@ -156,6 +156,13 @@ def test_paused_or_unhealthy_node_is_no_spare(state: ClusterState, cause: str, e
     assert messages(with_unable_b(state, cause)) == ([prefix + expected] if expected else [])
 
 
+@pytest.mark.parametrize(("cause", "doctor_node"), [("unhealthy", "b"), ("paused", "")])
+def test_problem_names_the_node_whose_doctor_is_its_remedy(cause: str, doctor_node: str) -> None:
+    """The doctor on that node then leaves the remedy out."""
+    problems = find_problems(with_unable_b(SCALED_IN, cause))
+    assert [problem.doctor_node for problem in problems if problem.kind == "no-spare"] == [doctor_node]
+
+
 def test_alert_about_a_paused_spare_ends_when_that_node_is_scaled_in() -> None:
     """It may only be rebooting at first."""
     (problem,) = find_problems(with_unable_b(SCALED_IN, "paused"))
