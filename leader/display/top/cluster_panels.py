@@ -1,5 +1,7 @@
 """The panels Nodes and Redis servers. Each lists its problems first, and counts what does not fit."""
 
+from collections.abc import Sequence
+
 from leader.base.plurals import format_count, format_spare_servers
 from leader.base.snapshot import ClusterStatusView, RedisServerView
 from leader.display.nodes import (
@@ -9,11 +11,11 @@ from leader.display.nodes import (
     most_relevant,
     running_nodes,
 )
-from leader.display.servers import describe_server_states
+from leader.display.servers import ServerPresenter, describe_server_states
 from leader.display.short_names import ShortNames
 from leader.display.table import GAP, StyledText
 from leader.display.top.frames import FRAME_COLUMNS, NO_TEXT, Frame, grid, side_by_side
-from leader.display.top.layout import MIN_NAME_WIDTH, MIN_WIDTH_FOR_DETAILS, Layout
+from leader.display.top.layout import MIN_NAME_WIDTH, Layout
 from leader.display.top.lease_lines import voting_servers
 from leader.display.top.lines import ScreenLine, line_width
 
@@ -26,39 +28,28 @@ def cluster_panels(view: ClusterStatusView, layout: Layout) -> list[ScreenLine]:
     """Draw both panels side by side, unless the header stands in for them."""
     if layout.is_cluster_folded:
         return []
-    has_details = layout.width >= MIN_WIDTH_FOR_DETAILS
-    width = layout.width // 2 if has_details else int(NODES_SHARE * layout.width)
-    return side_by_side(
-        _node_panel(view, width, layout, has_details=has_details),
-        _server_panel(view, layout.width - width, layout, has_details=has_details),
-    )
+    width = layout.width // 2 if layout.has_details else int(NODES_SHARE * layout.width)
+    return side_by_side(_node_panel(view, width, layout), _server_panel(view, layout.width - width, layout))
 
 
 # Nodes.
 
 
-def _node_panel(
-    view: ClusterStatusView, width: int, layout: Layout, *, has_details: bool
-) -> list[ScreenLine]:
+def _node_panel(view: ClusterStatusView, width: int, layout: Layout) -> list[ScreenLine]:
+    """Draw the most relevant nodes, each with its name, its state and, if they fit, a reason or details."""
     nodes, names = describe_nodes(view), ShortNames.of(view)
-    shown = most_relevant(nodes, layout.cluster_lines)
-    details_width = len(
-        "  leads 50  load 0.40  memory 62%  this node" if has_details else "  leads  this node"
-    )
-    inner_width = width - FRAME_COLUMNS
-    name_width = max(MIN_NAME_WIDTH, inner_width - details_width)
-    rows: list[ScreenLine] = [
-        (
-            node.name_cell()._replace(text=names.node(node.name, name_width)),
-            *_node_cells(node, has_details=has_details),
-        )
-        for node in shown
-    ]
+    shown, inner_width = most_relevant(nodes, layout.cluster_lines), width - FRAME_COLUMNS
+    longest = "  leads 50  load 0.40  memory 62%  this node" if layout.has_details else "  leads  this node"
+    name_width = max(MIN_NAME_WIDTH, inner_width - len(longest))
+    rows: list[ScreenLine] = []
+    for node in shown:
+        name = node.name_cell()._replace(text=names.node(node.name, name_width))
+        rows.append((name, *_node_cells(node, has_details=layout.has_details)))
     # The state matters most. A reason is worth cutting only if a few words remain; pane 2 has it in full.
-    lines = grid(rows)
-    for index, (node, line) in enumerate(zip(shown, lines, strict=True)):
-        room = inner_width - line_width(line) + line_width(rows[index][2:])
-        if line_width(line) > inner_width and not (node.reason and room >= MIN_REASON_WIDTH):
+    for index, (node, line) in enumerate(zip(shown, grid(rows), strict=True)):
+        room_after_state = inner_width - line_width(line) + line_width(rows[index][2:])
+        keeps_cut_reason = node.reason and room_after_state >= MIN_REASON_WIDTH
+        if line_width(line) > inner_width and not keeps_cut_reason:
             rows[index] = rows[index][:2]
     note = StyledText(format_count(len(running_nodes(nodes)), "node"), "dim")
     colour = "yellow" if any(node.has_fault for node in nodes) else ""
@@ -81,14 +72,10 @@ def _node_cells(node: NodePresenter, *, has_details: bool) -> ScreenLine:
 # Redis servers.
 
 
-def _server_panel(
-    view: ClusterStatusView, width: int, layout: Layout, *, has_details: bool
-) -> list[ScreenLine]:
+def _server_panel(view: ClusterStatusView, width: int, layout: Layout) -> list[ScreenLine]:
+    """Draw the first servers, each with its fault, or else with its vote and its latency."""
     servers = sorted(describe_server_states(view), key=lambda each: not each.fault)
-    names = ShortNames.of(view)
-    shown, hidden = servers[: layout.cluster_lines], servers[layout.cluster_lines :]
-    colour = "red" if view.tolerates < 0 else "yellow" if any(each.fault for each in servers) else ""
-
+    shown, names = servers[: layout.cluster_lines], ShortNames.of(view)
     inner_width, voters = width - FRAME_COLUMNS, [voting_servers(view, each) for each in view.elections]
     short_names = [names.server(each.server.name, inner_width * 2 // 5) for each in shown]
     vote_width = inner_width - max(map(len, short_names), default=0) - len(GAP)
@@ -98,19 +85,26 @@ def _server_panel(
             rows.append((StyledText(name), StyledText(each.fault, each.style)))
         else:
             vote = _vote(view, sum(each.server.name in voting for voting in voters), vote_width)
-            rows.append((StyledText(name), vote, _latency(each.server, has_details=has_details)))
-    lines = grid(rows)
-    if any(line_width(line) > inner_width for line in lines):
-        lines = grid([row[:2] for row in rows])
+            rows.append((StyledText(name), vote, _latency(each.server, has_details=layout.has_details)))
+    if any(line_width(line) > inner_width for line in grid(rows)):
+        rows = [row[:2] for row in rows]  # the latency matters least
+    return _server_frame(view, servers, len(shown)).around(grid(rows), width, layout.cluster_rows)
 
+
+def _server_frame(view: ClusterStatusView, servers: Sequence[ServerPresenter], shown: int) -> Frame:
+    """Say how many more servers may fail, and count those after the first `shown`."""
     # A server that has just started counts as responding, but another failure would still end the lease.
-    spare = view.tolerates - len(view.starting_servers())
-    text = "no majority" if view.tolerates < 0 else format_spare_servers(spare)
-    note = StyledText(text, f"bold {colour}" if colour else "dim")
+    text = format_spare_servers(view.tolerates - len(view.starting_servers()))
+    colour = "yellow" if any(each.fault for each in servers) else ""
+    if view.tolerates < 0:
+        text, colour = "no majority", "red"
+    hidden = servers[shown:]
     footer = StyledText(f"{len(hidden)} more, all fine" if hidden else "", "dim")
     if count := sum(bool(each.fault) for each in hidden):
         footer = StyledText(f"{len(hidden)} more, {count} with a problem", "yellow")
-    return Frame("3", "Redis servers", note, footer, colour).around(lines, width, layout.cluster_rows)
+    return Frame(
+        "3", "Redis servers", StyledText(text, f"bold {colour}" if colour else "dim"), footer, colour
+    )
 
 
 def _vote(view: ClusterStatusView, count: int, width: int) -> StyledText:

@@ -99,6 +99,8 @@ def leader_events(
     for election, entries in by_election.items():
         order_ms = None
         for change in _leader_changes(entries, names):
+            # Say that a node went silent at 12:00:00.2, and the history has an end and a start at 12:00:00.
+            # The end counts as .5 and the start as .999, which puts cause, end and start in order.
             latest_ms = change.at_ms + (SECOND_MS // 2 if change.is_end else SECOND_MS - 1)
             order_ms = latest_ms if order_ms is None else min(latest_ms, order_ms - 1)
             elections[order_ms, change].append(election)
@@ -106,35 +108,39 @@ def leader_events(
         suffix = f"{len(affected)} elections" if affected[1:] else shorten_name(affected[0], MAX_NAME_WIDTH)
         text = f"{change.subject}{f' {suffix}' * has_election_names}{change.details}"
         sentence = cell(text, "yellow" if change.is_fault else "")
-        yield Event(
-            position_ms, change.at_ms, "leader-ended" if change.is_end else "leader-changed", sentence
-        )
+        kind = "leader-ended" if change.is_end else "leader-changed"
+        yield Event(position_ms, change.at_ms, kind, sentence)
 
 
 def _leader_changes(entries: Sequence[LeadershipPeriodView], names: ShortNames) -> Iterator[_LeaderChange]:
-    """Describe one election's leaderships, newest first. A hand-over is a single event."""
-    if entries[0].ended:
+    """Describe one election's leaderships, newest first.
+
+    A hand-over is a single event, "b took over from a: …". After a longer gap, or if the same node leads
+    again, the end and the start are two events.
+    """
+    if entries[0].ended:  # nobody has taken over yet
         yield _end(entries[0], parse_utc(entries[0].ended), names)
     for entry, previous in zip(entries, [*entries[1:], None], strict=True):
         began_ms, node = parse_utc(entry.began), names.node(entry.node, MAX_NAME_WIDTH)
         if previous is None:
             yield _LeaderChange(began_ms, False, f"{node} began to lead")
-        elif (
-            previous.node != entry.node and previous.gap_ms is not None and previous.gap_ms < MAX_HANDOVER_MS
-        ):
+        elif _is_hand_over(previous, entry):
             details = f" from {names.node(previous.node, MAX_NAME_WIDTH)}: {_describe_cause(previous, names)}"
             is_fault = previous.cause not in PLANNED_CAUSES
             yield _LeaderChange(began_ms, False, f"{node} took over", details, is_fault)
         else:
-            gap = (
-                f", after up to {whole_duration(previous.gap_ms)} without a leader" if previous.gap_ms else ""
-            )
+            gap_ms = previous.gap_ms
+            gap = f", after up to {whole_duration(gap_ms)} without a leader" if gap_ms else ""
             verb = "resumed leading" if previous.node == entry.node else "took over"
             yield _LeaderChange(began_ms, False, f"{node} {verb}", gap)
             # A node that was cut off notes an end when it learns of it, but dates the next start by its term.
             # No two leases overlap, so the end cannot really have been later than that start.
             if previous.ended:
                 yield _end(previous, min(began_ms, parse_utc(previous.ended)), names)
+
+
+def _is_hand_over(previous: LeadershipPeriodView, entry: LeadershipPeriodView) -> bool:
+    return previous.node != entry.node and previous.gap_ms is not None and previous.gap_ms < MAX_HANDOVER_MS
 
 
 def _end(entry: LeadershipPeriodView, at_ms: int, names: ShortNames) -> _LeaderChange:
@@ -163,6 +169,21 @@ def availability_events(
     changes: Iterable[AvailabilityChange], names: ShortNames, server_nodes: Mapping[str, str]
 ) -> Iterator[Event]:
     """Describe losses and returns. What happened to several nodes or servers at once is one event."""
+    for group in _simultaneous(changes):
+        at_ms, kind, _ = group[0]
+        noun, shorten = ("Redis server", names.server) if kind in SERVER_KINDS else ("node", names.node)
+        verb, style = CHANGE_WORDS[kind]
+        listed = list_names(sorted(shorten(change.name, MAX_NAME_WIDTH) for change in group))
+        text = f"{len(group)} {noun}s {verb}: {listed}" if group[1:] else f"{noun} {listed} {verb}"
+        # Servers that run on nodes are named after those, as in "the Redis server on web1".
+        if kind in SERVER_KINDS and all(change.name in server_nodes for change in group):
+            title = ServerHosts(server_nodes).title(*sorted(change.name for change in group))
+            text = names.render(title + f" {verb}")
+        yield _event(at_ms, kind, StyledText(text, style))
+
+
+def _simultaneous(changes: Iterable[AvailabilityChange]) -> list[list[AvailabilityChange]]:
+    """Group the consecutive changes of one kind that happened within a few seconds of the first."""
     groups: list[list[AvailabilityChange]] = []
     for change in sorted(changes):
         first = groups[-1][0] if groups else None
@@ -170,23 +191,19 @@ def availability_events(
             groups[-1].append(change)
         else:
             groups.append([change])
-    for group in groups:
-        at_ms, kind, _ = group[0]
-        noun, shorten = ("Redis server", names.server) if kind in SERVER_KINDS else ("node", names.node)
-        verb, style = CHANGE_WORDS[kind]
-        listed = list_names(sorted(shorten(change.name, MAX_NAME_WIDTH) for change in group))
-        text = f"{len(group)} {noun}s {verb}: {listed}" if group[1:] else f"{noun} {listed} {verb}"
-        if kind in SERVER_KINDS and all(change.name in server_nodes for change in group):
-            title = ServerHosts(server_nodes).title(*sorted(change.name for change in group))
-            text = names.render(title + f" {verb}")
-        yield _event(at_ms, kind, StyledText(text, style))
+    return groups
 
 
 # What only the pane lists. `job_names` has the displayed names by the exact ones.
 
 
 def job_events(jobs: Iterable[JobView], job_names: Mapping[str, str], names: ShortNames) -> Iterator[Event]:
-    """Yield an event for each time that a job started failing or recovered."""
+    """Yield an event for each time that a job started failing or recovered.
+
+    For example, the runs done, failed, failed, done give two events: the first failure, and the recovery.
+    A run that is still active, or whose wait was cancelled, has no result and changes nothing. An `ended`
+    run has an unknown exit code, so the job only "ran again".
+    """
     for job in jobs:
         was_ok = True
         for run in reversed(job.runs):

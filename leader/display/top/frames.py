@@ -68,7 +68,11 @@ def wrap_and_clip(text: StyledText, width: int, max_lines: int) -> list[ScreenLi
 
 
 def grid(rows: Sequence[ScreenLine], right_aligned: Collection[int] = ()) -> list[ScreenLine]:
-    """Align cells in columns. The last cell of a row may reach into the columns that the row lacks."""
+    """Align cells in columns. The last cell of a row may reach into the columns that the row lacks.
+
+    For example, the long error of a server does not widen the column in which the others have their votes.
+    A column without any text takes no gap, and no line ends with padding.
+    """
     column_count = max(map(len, rows), default=0)
     aligned = (row if len(row) == column_count else row[:-1] for row in rows)
     columns = zip_longest(*aligned, fillvalue=NO_TEXT)

@@ -81,6 +81,11 @@ class Layout(NamedTuple):
         return self.width >= MIN_WIDTH and self.max_header_rows >= MIN_HEADER_ROWS
 
     @property
+    def has_details(self) -> bool:
+        """Whether Nodes and Redis servers are wide enough for load, memory and the slowest round trips."""
+        return self.width >= MIN_WIDTH_FOR_DETAILS
+
+    @property
     def cluster_rows(self) -> int:
         """The height of Nodes and of Redis servers."""
         return 0 if self.is_cluster_folded else FRAME_ROWS + self.cluster_lines
@@ -96,7 +101,7 @@ class Layout(NamedTuple):
 
     @property
     def _has_events_below(self) -> bool:
-        return self._has_room_for_job_panel and self.width >= MIN_WIDTH_FOR_DETAILS
+        return self._has_room_for_job_panel and self.has_details
 
     def _header_rows(self, job_lines: int) -> int:
         """Return the rows that remain for the header if Jobs has this many lines."""

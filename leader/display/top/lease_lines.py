@@ -1,16 +1,17 @@
 """An election's lease and votes, and its line in the header of a screen without the panel Election."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from leader.base.sanitize import printable
-from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, LeadershipPeriodView
+from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.formatting import has_only_default, leader_cell, short_duration, whole_duration
 from leader.display.short_names import ShortNames
 from leader.display.table import StyledText
 from leader.display.timeline import led_for_ms
 from leader.display.top.layout import MIN_NAME_WIDTH
 from leader.display.top.lines import ScreenLine, shorten_name
+from leader.display.top.model import DashboardData
 from leader.model.cluster_state import parse_utc
 
 BAR_WIDTH = 10
@@ -20,24 +21,19 @@ down by up to 1 s more. So a working leader can show 4.7 s, which is less than h
 """
 
 
-def lease_lines(
-    agent: ClusterStatusView, leaderships: Sequence[LeadershipPeriodView], wall_ms: int, width: int
-) -> Iterator[ScreenLine]:
+def lease_lines(data: DashboardData, width: int) -> Iterator[ScreenLine]:
     """Yield a line for each election, the worst first. `width` is the terminal's."""
-    has_names, name_width = not has_only_default(agent.elections), max(MIN_NAME_WIDTH, width // 4)
+    agent, name_width = data.view, max(MIN_NAME_WIDTH, width // 4)
+    has_names = not has_only_default(agent.elections)
     for view in worst_first(agent):
         name = StyledText(f"{shorten_name(view.election, name_width)}: " if has_names else "")
         if view.leader:
-            yield (
-                name,
-                leader_cell(view)._replace(text=ShortNames.of(agent).node(view.leader, name_width)),
-                *_lease(agent, view, leaderships),
-            )
+            leader = leader_cell(view)._replace(text=ShortNames.of(agent).node(view.leader, name_width))
+            yield name, leader, *_lease(data, view)
         elif agent.tolerates < 0:  # the verdict has the cause
             yield name, StyledText(leader_cell(view).text)
         else:
-            details = "; ".join(describe_vacancy(agent, view, leaderships, wall_ms))
-            yield name, leader_cell(view), StyledText(printable(f"  {details}"))
+            yield name, leader_cell(view), describe_vacancy(data, view)
 
 
 def worst_first(agent: ClusterStatusView) -> list[ElectionView]:
@@ -60,16 +56,14 @@ def voting_servers(agent: ClusterStatusView, view: ElectionView) -> set[str]:
     return holding.intersection(server.name for server in agent.instances if server.votes)
 
 
-def _lease(
-    agent: ClusterStatusView, view: ElectionView, leaderships: Sequence[LeadershipPeriodView]
-) -> Iterator[StyledText]:
-    left_ms = lease_left_ms(agent, view)
+def _lease(data: DashboardData, view: ElectionView) -> Iterator[StyledText]:
+    agent, left_ms = data.view, lease_left_ms(data.view, view)
     yield StyledText(" (this node)  " if view.leader == agent.node else "  ")
     yield from (StyledText("lease ", "dim"), lease_bar(agent, view))
     yield StyledText(f" {short_duration(left_ms):>5}  ")
     if is_renewal_late(agent, view):
         yield StyledText(f"not renewed for {short_duration(agent.lease_ms - left_ms)}", "bold")
-    elif (duration_ms := led_for_ms(view, leaderships)) is not None:
+    elif (duration_ms := led_for_ms(view, data.history.leaderships)) is not None:
         yield StyledText(f"leads for {short_duration(duration_ms)}")
 
 
@@ -79,21 +73,20 @@ def lease_bar(agent: ClusterStatusView, view: ElectionView) -> StyledText:
     return StyledText(bar, "red" if is_renewal_late(agent, view) else "green")
 
 
-def describe_vacancy(
-    agent: ClusterStatusView, view: ElectionView, leaderships: Sequence[LeadershipPeriodView], wall_ms: int
-) -> Iterator[str]:
-    """Yield for how long an election has had no leader, and when or why this node does not take over."""
+def describe_vacancy(data: DashboardData, view: ElectionView) -> StyledText:
+    """Continue "nobody", as in "  for 4s; this node may take over in 2.0s", or say why it is unknown."""
     if view.unknown:
-        yield view.unknown
-        return
-    newest = next((entry for entry in leaderships if entry.election == view.election), None)
-    if newest and newest.ended:
-        yield f"for {whole_duration(max(0, wall_ms - parse_utc(newest.ended)))}"
-    may_lead = view.role is ElectionRole.CANDIDATE and not (agent.pause or agent.unfit)
+        return StyledText(printable(f"  {view.unknown}"))
+    details = []
+    newest = next((entry for entry in data.history.leaderships if entry.election == view.election), None)
+    if newest and newest.ended:  # the history may not have the end yet
+        details.append(f"for {whole_duration(max(0, data.wall_ms - parse_utc(newest.ended)))}")
+    may_lead = view.role is ElectionRole.CANDIDATE and not (data.view.pause or data.view.unfit)
     if may_lead and view.takeover_in_ms is not None:
-        yield f"this node may take over in {short_duration(view.takeover_in_ms)}"
-    elif view.reason:
-        yield ShortNames.of(agent).render(view.reason)
+        details.append(f"this node may take over in {short_duration(view.takeover_in_ms)}")
+    elif view.reason:  # why this node does not take over
+        details.append(ShortNames.of(data.view).render(view.reason))
+    return StyledText(printable(f"  {'; '.join(details)}"))
 
 
 def lease_left_ms(agent: ClusterStatusView, view: ElectionView) -> int:

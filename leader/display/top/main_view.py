@@ -1,6 +1,7 @@
 """The main screen of `leader top`: the header, the panels or one enlarged pane, and the key hints."""
 
 from dataclasses import replace
+from math import ceil
 from typing import NamedTuple
 
 from rich.text import Text
@@ -12,19 +13,18 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.display.job_list import ENDED_NOTE, JobStatusPresenter
 from leader.display.local_time import local_time
-from leader.display.short_names import ShortNames
 from leader.display.table import StyledText, TableColumn
 from leader.display.top import key_hints
 from leader.display.top.cluster_panels import cluster_panels
 from leader.display.top.election_panel import election_panel
 from leader.display.top.event_panel import describe_coverage, event_panel
 from leader.display.top.frames import Frame, side_by_side
-from leader.display.top.header import DashboardHeaderData, render_header
+from leader.display.top.header import render_header
 from leader.display.top.job_panel import job_panel
 from leader.display.top.layout import Layout, PanelRows
 from leader.display.top.lines import ScreenLine
 from leader.display.top.memo import LastResult
-from leader.display.top.model import DashboardStateCache
+from leader.display.top.model import DashboardData, DashboardStateCache
 from leader.display.top.panes import (
     ELECTIONS,
     EVENTS,
@@ -32,7 +32,6 @@ from leader.display.top.panes import (
     NODES,
     OVERVIEW,
     PANES,
-    DashboardPaneData,
     describe_rows,
     filter_and_sort,
     sized_columns,
@@ -103,41 +102,45 @@ class MainView(Vertical):
         state = self._state
         update_if_changed(self._notification, Text(status_line, "bold"))
         self._notification.display = bool(status_line)
-        view, verdict, jobs = state.status_at(now), state.data, state.listed_jobs()
-        if view is None or verdict is None:
+        data = state.data_at(now, wall_ms, "" if state.is_online else status_line)
+        if data is None:
             return
-        layout = self._arrangement = self._arrangement.updated(self.app.size, view, len(jobs))
+        layout = self._arrangement = self._arrangement.updated(
+            self.app.size, data.view, len(data.listed_jobs)
+        )
         has_panels, dimmed = layout.has_panels and self.pane == OVERVIEW, not state.is_online
-        self.rows_pane = ELECTIONS if self.pane == OVERVIEW and not jobs else self.pane
-        offline_message = status_line if dimmed else ""
-        data = DashboardHeaderData(view, state.leaderships_at(now), verdict, wall_ms, offline_message, jobs)
+        self.rows_pane = ELECTIONS if self.pane == OVERVIEW and not data.listed_jobs else self.pane
         header = render_header(data, layout, has_panels=has_panels)
-        other_rows = len(header) + -(-len(status_line) // layout.width)
-        rows = PanelRows()
-        if has_panels:
-            newest_ms = next((event.at_ms for event in state.events.cluster_events(view, verdict.names)), 0)
-            lines = layout.job_count or len(view.elections)
-            rows = layout.overview_rows(other_rows, lines, wall_ms - newest_ms)
-        elif self.pane == JOBS:
-            rows = layout.enlarged_jobs_rows(other_rows)
+        rows = self._panel_rows(data, len(header) + ceil(len(status_line) / layout.width))
         self._header.show(header, dimmed=dimmed)
         self._panels.show(self._upper_lines(data, rows) if has_panels else [], dimmed=dimmed)
-        self._draw_tables(view, verdict.names, wall_ms)
+        self._draw_tables(data)
+        # The lower panels and the hints depend on the table's cursor.
         self.shows_runs = bool(rows.job)
         self._lower_panels.show(self._lower_lines(data, rows) if rows.job else [], dimmed=dimmed)
-        self._draw_key_hints(view, self.selected_job())
+        self._draw_key_hints(data)
 
-    def _upper_lines(self, data: DashboardHeaderData, rows: PanelRows) -> list[ScreenLine]:
+    def _panel_rows(self, data: DashboardData, other_rows: int) -> PanelRows:
+        """Return the heights of the panels, if the header and the status line take `other_rows`."""
+        layout = self._arrangement
+        if layout.has_panels and self.pane == OVERVIEW:
+            event_age_ms = data.wall_ms - (data.events[0].at_ms if data.events else 0)
+            return layout.overview_rows(
+                other_rows, layout.job_count or len(data.view.elections), event_age_ms
+            )
+        return layout.enlarged_jobs_rows(other_rows) if self.pane == JOBS else PanelRows()
+
+    def _upper_lines(self, data: DashboardData, rows: PanelRows) -> list[ScreenLine]:
         """Draw the panels above Jobs. Without the agent, the timeline ends at its last response."""
-        layout, view = self._arrangement, data.agent
-        now_ms = data.verdict.report.now_ms if data.offline_message else data.wall_ms
+        layout, received = self._arrangement, self._state.data and self._state.data.view
+        timed = replace(data, wall_ms=data.report.now_ms) if data.offline_message else data
         return [
-            *election_panel(view, data.leaderships, now_ms, layout.width),
-            *self._cluster_lines.get((self._state.view, layout), lambda: cluster_panels(view, layout)),
+            *election_panel(timed, layout.width),
+            *self._cluster_lines.get((received, layout), lambda: cluster_panels(data.view, layout)),
             *(self._events(data, (layout.width, rows.events_above)) if rows.events_above else ()),
         ]
 
-    def _lower_lines(self, data: DashboardHeaderData, rows: PanelRows) -> list[ScreenLine]:
+    def _lower_lines(self, data: DashboardData, rows: PanelRows) -> list[ScreenLine]:
         """Draw the selected job's panel and, on a wide terminal, Events to its left."""
         event_width = self._arrangement.width // 2 if rows.events_below else 0
         size, job = (self._arrangement.width - event_width, rows.job), self.selected_job()
@@ -150,62 +153,66 @@ class MainView(Vertical):
         )
         return side_by_side(self._events(data, (event_width, rows.job)), lines) if event_width else lines
 
-    def _events(self, data: DashboardHeaderData, size: tuple[int, int]) -> list[ScreenLine]:
-        log = self._state.events
-        events = log.cluster_events(data.agent, data.verdict.names)
-        return self._event_lines.get(
-            (events, size, _day(data.wall_ms)),
-            lambda: event_panel(events, log.outages.started_ms, data.wall_ms, size),
-        )
+    def _events(self, data: DashboardData, size: tuple[int, int]) -> list[ScreenLine]:
+        events, started_ms = data.events, self._state.events.outages.started_ms
+        inputs = events, size, _day(data.wall_ms)
+        return self._event_lines.get(inputs, lambda: event_panel(events, started_ms, data.wall_ms, size))
 
-    def _draw_tables(self, view: ClusterStatusView, names: ShortNames, wall_ms: int) -> None:
-        """Draw the pane's table. A small overview without jobs has the nodes below it."""
-        state, pane, order, jobs = self._state, PANES[self.rows_pane], self.order, self._state.listed_jobs()
-        events = []
-        if self.pane == EVENTS:
-            events = state.events.all_events(
-                view, names, {it.status.job: it.displayed_name for it in jobs.values()}
-            )
-        data = DashboardPaneData(view, names, events, jobs, wall_ms)
+    def _draw_tables(self, data: DashboardData) -> None:
+        """Draw the pane's table. An overview without jobs and without panels has the nodes below it."""
+        pane, order, jobs = PANES[self.rows_pane], self.order, data.listed_jobs.values()
+        if self.pane == EVENTS:  # the enlarged pane also has the events of the jobs and of the agent
+            job_names = {job.status.job: job.displayed_name for job in jobs}
+            data = replace(data, events=self._state.events.all_events(data.view, data.names, job_names))
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
-        inputs = self.rows_pane, jobs, names
-        columns = list(self._columns.get(inputs, lambda: sized_columns(pane, data)))
-        if order.column is not None:  # this column is never dropped
+        caption, dimmed = self._caption(data, len(rows), len(all_rows)), bool(data.offline_message)
+        frame = Frame(str(self.rows_pane or JOBS), pane.title, StyledText(caption, "dim"))
+        has_ended = self.rows_pane in (OVERVIEW, JOBS) and any(job.has_ended_runs for job in jobs)
+        self.table.note, self.table.caption = ENDED_NOTE if has_ended else "", caption
+        self.table.frame = frame if self._arrangement.has_panels else None
+        self.table.show(self._table_columns(data), rows, dimmed=dimmed)
+
+        has_nodes = self._node_table.display = (
+            self.rows_pane != self.pane and not self._arrangement.has_panels
+        )
+        # The elections leave the rest to the nodes, but each of their rows and the titles may wrap once.
+        self.table.styles.max_height = 2 * (1 + len(rows)) if has_nodes else self._arrangement.height
+        if has_nodes:
+            self._node_table.show(PANES[NODES].columns, PANES[NODES].rows(data), dimmed=dimmed)
+
+    def _table_columns(self, data: DashboardData) -> list[TableColumn]:
+        """Return the pane's columns. The one by which the rows are sorted is marked, and never dropped."""
+        inputs, order = (self.rows_pane, data.listed_jobs, data.names), self.order
+        columns = list(self._columns.get(inputs, lambda: sized_columns(PANES[self.rows_pane], data)))
+        if order.column is not None:
             title = columns[order.column].title + ("v" if order.is_reversed else "^")
             columns[order.column] = replace(columns[order.column], title=title, rank=0, implied_value="")
-        is_instead_of_jobs, is_framed = self.rows_pane != self.pane, self._arrangement.has_panels
-        caption = describe_rows(self.rows_pane, view, len(rows), len(all_rows))
+        return columns
+
+    def _caption(self, data: DashboardData, matching: int, total: int) -> str:
         if self.pane == EVENTS:
-            caption = describe_coverage(state.events.outages.started_ms, wall_ms)
-        elif is_instead_of_jobs:
-            caption = "no jobs" if is_framed else ""
-        frame = (
-            Frame(str(self.rows_pane or JOBS), pane.title, StyledText(caption, "dim")) if is_framed else None
-        )
-        has_ended = self.rows_pane in (OVERVIEW, JOBS) and any(job.has_ended_runs for job in jobs.values())
-        self.table.note = ENDED_NOTE if has_ended else ""
-        self.table.show(columns, rows, dimmed=not state.is_online, caption=caption, frame=frame)
+            return describe_coverage(self._state.events.outages.started_ms, data.wall_ms)
+        if self.rows_pane != self.pane:  # the elections stand in for the jobs
+            return "no jobs" if self._arrangement.has_panels else ""
+        return describe_rows(self.rows_pane, data.view, matching, total)
 
-        has_nodes = self._node_table.display = is_instead_of_jobs and not is_framed
-        max_height = 2 * (1 + len(rows)) if has_nodes else self._arrangement.height  # rows may wrap
-        self.table.styles.max_height = max_height
-        if has_nodes:
-            self._node_table.show(PANES[NODES].columns, PANES[NODES].rows(data), dimmed=not state.is_online)
-
-    def _draw_key_hints(self, view: ClusterStatusView, job: JobStatusPresenter | None) -> None:
-        election = self.selected_election(view)
-        hints = key_hints.for_main_screen(
-            view,
-            job,
-            can_open=bool(job) or self.rows_pane == ELECTIONS,
-            can_step_down=election is not None and election.role is ElectionRole.HOLDER,
-            is_overview=self.pane == OVERVIEW,
-        )
+    def _draw_key_hints(self, data: DashboardData) -> None:
+        """List the keys that work in this pane and on the row under the cursor, after any filter."""
+        job, election = self.selected_job(), self.selected_election(data.view)
+        hints = [
+            *("? help", "q quit"),
+            *([] if self.pane == OVERVIEW else ["escape back"]),
+            *(["enter open"] if job or self.rows_pane == ELECTIONS else []),
+            *key_hints.for_job(data, job),
+            *(["d step down"] if election and election.role is ElectionRole.HOLDER else []),
+            "u resume node" if data.view.pause else "p pause node",
+            "/ filter",
+            "1-5 enlarge" if self.pane == OVERVIEW else "s sort",
+        ]
         query = printable(self.order.query)
         line = Text.assemble((query and f"/{query}  ", "bold yellow"))
-        line += key_hints.render(hints, self._arrangement.width - len(line))
-        update_if_changed(self.key_hints, line)
+        update_if_changed(self.key_hints, line + key_hints.render(hints, self._arrangement.width - len(line)))
 
 
 def _day(wall_ms: int) -> str:

@@ -5,6 +5,7 @@ outage that lasts when `top` starts gets its true time. One that ended before th
 """
 
 from collections import deque
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -63,39 +64,48 @@ class OutageTracker:
             self._observe_nodes(view, now_ms, is_first=is_first)
 
     def _observe_servers(self, view: ClusterStatusView, now_ms: int) -> None:
+        """Record each server's loss or return. `was_up` is None for a server that has not been seen yet."""
         for server in view.instances:
             was_up, loss = self._is_server_up.get(server.name), _server_loss(server, view.lease_ms, now_ms)
-            if loss is None:
-                if was_up is False:
-                    self.changes.append(AvailabilityChange(now_ms, ChangeKind.SERVER_BACK, server.name))
-            elif now_ms < self._servers_unsure_until_ms:
+            if loss and now_ms < self._servers_unsure_until_ms:
                 continue
-            elif was_up or (was_up is None and loss.at_ms < now_ms):  # or else its beginning is unknown
+            # A server that is down at first sight gets an event only if it is known when that began.
+            if loss and (was_up or (was_up is None and loss.at_ms < now_ms)):
                 self.changes.append(loss)
+            elif not loss and was_up is False:
+                self.changes.append(AvailabilityChange(now_ms, ChangeKind.SERVER_BACK, server.name))
             self._is_server_up[server.name] = loss is None
 
     def _observe_nodes(self, view: ClusterStatusView, now_ms: int, *, is_first: bool) -> None:
-        others = [node for node in view.nodes if node.name != view.node]
-        up = dict.fromkeys((node.name for node in others if node.seen_ms_ago < view.lease_ms), True)
+        """Record the other nodes that have come back or joined, and then those that are gone."""
+        up = [node.name for node in view.nodes if node.name != view.node and node.seen_ms_ago < view.lease_ms]
         is_sure = now_ms >= self._nodes_unsure_until_ms
         for name in up:
-            was_up = self._is_node_up.get(name)
-            if was_up is False:
+            if self._is_node_up.get(name) is False:
                 self.changes.append(AvailabilityChange(now_ms, ChangeKind.NODE_BACK, name))
-            elif was_up is None and is_sure and not is_first:
+            # A node that appears in the first status, or just after an outage, may have been there all along.
+            elif name not in self._is_node_up and is_sure and not is_first:
                 self.changes.append(AvailabilityChange(now_ms, ChangeKind.NODE_JOINED, name))
-        if not is_sure:
-            self._is_node_up |= up
-            return
+        if is_sure:
+            self._is_node_up = dict.fromkeys(self._observe_node_losses(view, now_ms, up), False)
+        self._is_node_up |= dict.fromkeys(up, True)
+
+    def _observe_node_losses(self, view: ClusterStatusView, now_ms: int, up: Iterable[str]) -> set[str]:
+        """Return the nodes that are down, and record those that were not down before.
+
+        The most specific kind wins: a node that is no longer listed has left, unless it is known as stopped.
+        """
         losses = {name: (ChangeKind.NODE_LEFT, 0) for name, was_up in self._is_node_up.items() if was_up}
-        losses |= {node.name: (ChangeKind.NODE_SILENT, node.seen_ms_ago) for node in others}
+        losses |= {
+            it.name: (ChangeKind.NODE_SILENT, it.seen_ms_ago) for it in view.nodes if it.name != view.node
+        }
         losses |= {node.name: (ChangeKind.NODE_STOPPED, node.ms_ago) for node in view.stopped}
-        down = dict.fromkeys(losses.keys() - up.keys(), False)
+        down = losses.keys() - up
         for name in sorted(down):
             if self._is_node_up.get(name) is not False:
                 kind, ms_ago = losses[name]
                 self.changes.append(AvailabilityChange(now_ms - ms_ago, kind, name))
-        self._is_node_up = up | down
+        return down
 
 
 def _server_loss(server: RedisServerView, lease_ms: int, now_ms: int) -> AvailabilityChange | None:

@@ -14,10 +14,10 @@ from leader.base.snapshot import LeadershipHistoryView, NodePauseView, ServerLea
 from leader.cli.doctor import format_report
 from leader.display.decode import read_verdict
 from leader.display.health import evaluate_health
-from leader.display.screen_data import ScreenData
 from leader.display.status_screen import terminal_status
-from leader.display.top.header import DashboardHeaderData, render_header
+from leader.display.top.header import render_header
 from leader.display.top.layout import Layout
+from leader.display.top.model import DashboardData
 from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from leader.http_server.http import HttpRequest
@@ -265,9 +265,11 @@ def transmitted(verdict: Verdict) -> Verdict:
 
 def screens(verdict: Verdict) -> dict[str, str]:
     """Return the text of each screen at 80 columns, without its line breaks."""
-    view, report = verdict.view, verdict.report
-    data = ScreenData(**public_fields(verdict), jobs=JobStatusReport("a", report.now_ms))
-    top = render_header(DashboardHeaderData(view, (), data, report.now_ms), Layout(80, 24))
+    report = verdict.report
+    data = DashboardData(
+        **public_fields(verdict), wall_ms=report.now_ms, jobs=JobStatusReport("a", report.now_ms)
+    )
+    top = render_header(data, Layout(80, 24))
     top_text = "\n".join("".join(cell.text for cell in line) for line in top)
     header = write_page(data, WebPageQuery()).partition("<header")[2].partition("</header>")[0]
     texts = {

@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 from leader.base.snapshot import StoppedNodeView
-from leader.display.screen_data import ScreenData
 from leader.display.top.header import render_header
 from leader.display.top.layout import Layout
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
@@ -29,8 +28,8 @@ def problem(name: str, lines: int = 1, remedy_lines: int = 1, kind=ProblemKind.N
 
 def header(*problems, view=THREE, height=24, jobs=None, **changes):
     """Render the header. With a number of `jobs`, the screen has panels."""
-    verdict = ScreenData(view, ProblemReport("a", WALL_MS, problems), **{"services": ()} | changes)
-    data = replace(overview_data(view), verdict=verdict)
+    data = overview_data(view, **{"services": ()} | changes)
+    data = replace(data, report=ProblemReport("a", WALL_MS, problems))
     return render_header(data, Layout(80, height, 3, jobs or 0), has_panels=jobs is not None)
 
 

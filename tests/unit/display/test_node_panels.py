@@ -11,15 +11,15 @@ from leader.display.top.election_panel import election_panel
 from leader.display.top.layout import Layout
 from leader.display.web.cluster_tiles import cluster_tiles
 from tests.unit.display.examples import AWS, PAST, TERM
-from tests.unit.display.job_examples import WALL_MS
 from tests.unit.display.node_examples import FAULTS, STOPPED, with_third_node
 from tests.unit.display.rendering import render
 from tests.unit.display.status_screen import status_lines, words
+from tests.unit.display.web_page import overview_data
 
 
 def panel_lines(view, cluster_lines: int = 3) -> list[str]:
     """Return the lines of the three panels at 80 columns, with single spaces."""
-    lines = election_panel(view, (), WALL_MS, 80) + cluster_panels(view, Layout(80, 24, cluster_lines))
+    lines = election_panel(overview_data(view, ()), 80) + cluster_panels(view, Layout(80, 24, cluster_lines))
     return words(["".join(cell.text for cell in line) for line in lines])
 
 

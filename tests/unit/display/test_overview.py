@@ -30,7 +30,7 @@ from tests.unit.display.examples import (
     vote,
 )
 from tests.unit.display.fakes import FakeAgent, screen, shows, top
-from tests.unit.display.job_examples import JOBS, SCHEDULED
+from tests.unit.display.job_examples import JOBS, SCHEDULED, WALL_MS
 from tests.unit.display.web_page import overview_data
 
 ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
@@ -86,14 +86,14 @@ def test_overview_header_counts_problems_that_do_not_fit() -> None:
     """The worst problem keeps its remedy."""
     data = overview_data(ALL_HEALTHY)
     problems = tuple(Problem("server-down", f"server {n} is down", subject=str(n)) for n in range(9))
-    verdict = replace(data.verdict, report=replace(data.verdict.report, problems=problems))
+    report = replace(data.report, problems=problems)
     lines = [
         "".join(cell.text for cell in line)
-        for line in render_header(replace(data, verdict=verdict), Layout(80, 14))
+        for line in render_header(replace(data, report=report), Layout(80, 14))
     ]
     assert sum(line.startswith("warning") for line in lines) == 2
     assert "has 9 problems (7 more in leader doctor)" in lines[0]
-    assert row(lines, "do") == f"do         {verdict_messages(verdict)[0].remedy}"
+    assert row(lines, "do") == f"do         {verdict_messages(replace(data, report=report))[0].remedy}"
 
 
 def test_header_names_only_the_first_two_failing_jobs() -> None:
@@ -148,7 +148,7 @@ def test_note_is_dim_and_whole_below_a_bold_fault() -> None:
     """Its last words say how it ends."""
     note = "report left all crontabs (shown for a day, or until `leader job clear report`)"
     data = overview_data(replace(FAILING, elections=(DEFAULT,)))
-    lines = render_header(replace(data, verdict=replace(data.verdict, reminders=note)), Layout(80, 24))
+    lines = render_header(replace(data, reminders=note), Layout(80, 24))
     assert lines[2][-1].style == "bold yellow"
     assert " ".join(text.text for _, text in lines[-2:]) == note
     assert {cell.style for line in lines[-2:] for cell in line} == {"dim"}
@@ -158,7 +158,7 @@ def test_last_free_row_of_the_header_shows_the_line_with_a_fault() -> None:
     """A note and a problem leave room for either the nodes, which are healthy, or the Redis servers."""
     servers = (replace(HEALTHY.instances[0], votes=False), *HEALTHY.instances[1:3])
     data = overview_data(replace(ALL_HEALTHY, instances=servers, elections=(DEFAULT,)))
-    data = replace(data, verdict=replace(data.verdict, reminders="alerts are muted"))
+    data = replace(data, reminders="alerts are muted")
     lines = ["".join(cell.text for cell in line) for line in render_header(data, Layout(150, 14))]
     assert not any(line.startswith("nodes ") for line in lines)
     assert any(line.startswith("Redis ") and "no vote" in line for line in lines)
@@ -218,8 +218,8 @@ def test_header_lists_failing_services_first() -> None:
 def test_late_poll_shows_neither_a_late_renewal_nor_silent_nodes() -> None:
     """A large cluster is polled less often."""
     state = DashboardStateCache(lambda _report: {})
-    state.data = overview_data(replace(ALL_HEALTHY, elections=(DEFAULT,))).verdict
-    text = "\n".join(rendered_lines(state.status_at(MINUTE_NS)))
+    state.update(FakeAgent(replace(ALL_HEALTHY, elections=(DEFAULT,))).verdict(), 0)
+    text = "\n".join(rendered_lines(state.data_at(MINUTE_NS, WALL_MS).view))
     assert ("3 ready" in text, "not renewed" in text) == (True, False)
 
 

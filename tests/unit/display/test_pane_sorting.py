@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from leader.display.short_names import ShortNames
-from leader.display.top.panes import NODES, PANES, DashboardPaneData, filter_and_sort
+from leader.display.top.panes import NODES, PANES, filter_and_sort
 from tests.unit.display.examples import node
 from tests.unit.display.panel_examples import with_nodes
+from tests.unit.display.web_page import overview_data
 
 
 def test_nodes_are_sorted_by_their_load_as_a_number() -> None:
@@ -14,6 +14,6 @@ def test_nodes_are_sorted_by_their_load_as_a_number() -> None:
     loads = [{"vitals": replace(vitals, load_per_cpu=load)} for load in (10, 0, 9)]
     view, pane = with_nodes(*loads, {"vitals": None}), PANES[NODES]
     column = [each.title for each in pane.columns].index("LOAD")
-    rows = pane.rows(DashboardPaneData(view, ShortNames.of(view), [], {}, 0))
+    rows = pane.rows(overview_data(view))
     ordered = filter_and_sort(rows, "", column, reverse=False)
     assert [row.cells[column].text for row in ordered.values()] == ["-", "0.00", "9.00", "10.00"]

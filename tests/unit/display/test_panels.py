@@ -46,6 +46,7 @@ from tests.unit.display.panel_examples import (
     text_of,
     words_of,
 )
+from tests.unit.display.web_page import overview_data
 
 
 def agent_with_jobs(view, count: int) -> FakeAgent:
@@ -227,7 +228,7 @@ def test_panels_fill_their_width_and_contain_no_control_character(view, width) -
         replace(leadership(bad, "07:00:00", "07:49:00", "unfit"), reason=bad),
     )
     lines = [
-        *election_panel(view, past, WALL_MS, width),
+        *election_panel(overview_data(view, past), width),
         *cluster_panels(view, Layout(width, 40, 5)),
         *event_panel(
             list(leader_events(past, ShortNames(), has_election_names=True)), 0, WALL_MS, (width, 8)
@@ -324,7 +325,7 @@ async def test_nodes_pane_has_the_state_and_the_reason_of_the_panel() -> None:
 )
 def test_election_says_who_leads_and_how_many_servers_vote(view, line, frame_colour) -> None:
     """Its frame is coloured only if the leadership itself is in trouble."""
-    lines = election_panel(view, HISTORY, WALL_MS, 80)
+    lines = election_panel(overview_data(view, HISTORY), 80)
     assert (words_of(lines)[1], lines[0][0].style) == (f"│ {line} │", frame_colour)
 
 
@@ -333,21 +334,21 @@ def test_leader_is_not_called_late_just_before_a_timely_renewal() -> None:
     state = DashboardStateCache(lambda _report: {})
     view = replace(LEADING, elections=(replace(LEADING.elections[0], remaining_ms=5650),))
     state.update(FakeAgent(view).verdict(), 0)
-    assert "web-2 has led for" in text_of(election_panel(state.status_at(SECOND_NS), (), WALL_MS, 80))
+    assert "web-2 has led for" in text_of(election_panel(state.data_at(SECOND_NS, WALL_MS), 80))
 
 
 def test_server_with_an_expired_lease_or_another_holder_is_no_vote() -> None:
     """Both respond."""
     votes = vote("a"), replace(vote("b"), standing_ms=10_000), vote("c", holder="web-3")
     view = replace(THREE, elections=(replace(DEFAULT, votes=votes),))
-    assert "1 of 3, 2 needed" in text_of(election_panel(view, HISTORY, WALL_MS, 80))
+    assert "1 of 3, 2 needed" in text_of(election_panel(overview_data(view, HISTORY), 80))
     assert text_of(cluster_panels(view, Layout(80, 24, 3))).count("votes for web-1") == 1
 
 
 def test_several_elections_show_the_two_worst_and_count_the_rest() -> None:
     """The vacant ones are last in the input."""
     vacant = (replace(DEFAULT, election=name, leader="") for name in "xyz")
-    lines = words_of(election_panel(replace(HEALTHY, elections=(UNANIMOUS, *vacant)), (), WALL_MS, 80))
+    lines = words_of(election_panel(overview_data(replace(HEALTHY, elections=(UNANIMOUS, *vacant)), ()), 80))
     assert [line[:17] for line in lines[1:3]] == ["│ x: nobody leads", "│ y: nobody leads"]
     assert "2 more, 1 without a leader" in lines[3]
 
@@ -371,12 +372,12 @@ def test_several_elections_show_the_two_worst_and_count_the_rest() -> None:
 )
 def test_timeline_marks_leaders_gaps_and_unknown_time_by_shape(past, drawn) -> None:
     """A gap of two seconds is still visible in an hour."""
-    assert text_of([timeline(THREE, THREE.elections[0], past, WALL_MS, 50)]) == drawn
+    assert text_of([timeline(overview_data(THREE, past), THREE.elections[0], 50)]) == drawn
 
 
 def test_timeline_is_unknown_since_the_majority_was_lost() -> None:
     """The history still calls its last leadership current."""
-    line = timeline(NO_MAJORITY, NO_MAJORITY.elections[0], HISTORY[:1], WALL_MS, 50)
+    line = timeline(overview_data(NO_MAJORITY, HISTORY[:1]), NO_MAJORITY.elections[0], 50)
     assert text_of([line]).endswith(f"━{'?' * 13} now")
 
 
@@ -492,7 +493,7 @@ async def test_failed_jobs_problem_is_red_like_its_row() -> None:
     agent.problems = (Problem("failed", "send-mails failed", election="default", job="send-mails"),)
     async with top(agent) as pilot:
         await shows(pilot, "WARNING", "job send-mails failed")
-        (problem,) = pilot.app.query_one("#header").build_lines()[1][1:]
+        (problem,) = pilot.app.query_one("#header")._lines[1][1:]
         assert problem.style == "bold red"
 
 

@@ -45,7 +45,7 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
         # A column keeps the width of a row that an earlier frame showed, and a busy machine skips frames.
         for table in pilot.app.query(LiveTable):
             table._widths = [column.usual_width for column in table._columns]
-            table.draw(dimmed=table.dimmed)
+            table.on_resize()
         return screen(pilot)
 
     async def capture() -> None:

@@ -5,7 +5,7 @@ from html.parser import HTMLParser
 
 from leader.base.snapshot import LeadershipHistoryView
 from leader.display.screen_data import ScreenData
-from leader.display.top.header import DashboardHeaderData
+from leader.display.top.model import DashboardData
 from leader.display.web.model import WebPageQuery
 from leader.display.web.page import write_page
 from tests.support.derived import report_from_status
@@ -80,5 +80,5 @@ def parse_page(data: ScreenData = DATA, **query) -> Element:
 
 def overview_data(view, past=PAST, offline_message="", **sections):
     """Derive the problems from a view."""
-    verdict = ScreenData(view, report_from_status(view, view.jobs, (), WALL_MS), **sections)
-    return DashboardHeaderData(view, past, verdict, WALL_MS, offline_message)
+    sections |= {"history": LeadershipHistoryView(past, ()), "offline_message": offline_message}
+    return DashboardData(view, report_from_status(view, view.jobs, (), WALL_MS), wall_ms=WALL_MS, **sections)
