@@ -58,7 +58,7 @@ def test_health_says_unknown_only_if_the_request_without_a_refresh_times_out_too
 def test_doctor_reports_a_timeout_instead_of_skipping_checks(node, slow_targets):
     """It does not begin with OK."""
     assert TIMEOUT_MESSAGE not in node.run("leader doctor").output
-    for target in ("/v1/verdict", "/v1/inventory", "/v1/annotations", "/v1/drift", "/v1/safeguards"):
+    for target in ("/v1/verdict", "/v1/inventory", "/v1/annotations", "/v1/drift", "/v1/verdict?safeguards"):
         slow_targets[:] = [target]
         doctor = node.run("leader doctor")
         assert (doctor.result, TIMEOUT_MESSAGE in doctor.output) == (1, True), target

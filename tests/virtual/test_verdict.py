@@ -6,7 +6,7 @@ import signal
 import pytest
 
 import leader
-from leader.cli.problems import fetch_safeguards, wait_for_verdict
+from leader.cli.problems import fetch_screen_data, wait_for_verdict
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.alerting import health, run_job
 
@@ -42,7 +42,9 @@ def test_first_verdict_after_a_reload_has_the_majority_the_leader_and_no_advice(
 
     def ask():
         client = leader.Client(timeout=20)
-        return fetch_safeguards(client).safeguards, wait_for_verdict(client, wait_for_leaders=True)
+        return fetch_screen_data(client, ["safeguards"], wait=False).safeguards.safeguards, wait_for_verdict(
+            client, wait_for_leaders=True
+        )
 
     for machine in cluster.machines:
         old = machine.agent
