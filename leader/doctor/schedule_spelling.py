@@ -22,6 +22,8 @@ def spelling_hint(line: str) -> str:
 
 
 def _respell(word: str, field: CronScheduleField) -> str:
+    """Rewrite a field: `0/15` as `*/15`, `5/15` as `5-59/15`, `friday` as `fri`, `?` as `*`."""
+
     def as_range(start: re.Match[str]) -> str:
         # In a day field, a * would change how the two of them combine.
         if int(start[1]) == field.low and field not in FIELDS[2::2]:

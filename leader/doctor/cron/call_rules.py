@@ -313,7 +313,7 @@ def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[
     """
     option, line = call.own_arguments[-2:] if len(call.own_arguments) > 1 else (call.program, call.program)
     inner = script.nested.get(next(key for key, each in script.calls.items() if each.program is call.program))
-    if option.text != "-c" or inner is None or not QUOTED_SCRIPT.fullmatch(line.raw):
+    if option.text != "-c" or inner is None or not QUOTED_SCRIPT.fullmatch(line.raw):  # as in -c 'a'"$b"
         return ()
     text, quote, end = script.text, line.raw[0], line.end
     rest = text.text[end : call.end]

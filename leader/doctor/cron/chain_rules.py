@@ -91,7 +91,7 @@ def job_definitions(crontab: ParsedCrontab) -> Iterator[JobDefinition]:
 def _is_leader_keys(crontab: ParsedCrontab, line: CrontabLine) -> Iterator[JobKey]:
     """Yield an `is-leader` line's generated name, its program, and any `LEADER_JOB`.
 
-    A child may mean `leader is-leader && backup` by `backup-1a2b3c4d`, or just by `backup`.
+    A child may mean `leader is-leader && backup` by `backup-k3vq7xw2ma`, or just by `backup`.
     """
     call = next((call for _, call in line.calls if call.name == "is-leader"), None)
     if call is None or line.script is None or line.once_jobs:
@@ -174,6 +174,7 @@ def _unknown_parents(
     """
     known = {job.key[0] for job in jobs}.union(cluster_names or ())
     searched = "in the checked files" if cluster_names is None else "that the cluster knows"
+    # In reverse, so that each unknown name keeps the first job that needs it.
     children = {name: job for job in reversed(jobs) for name in job.settings.parents if name not in known}
     for name, job in sorted(children.items()):
         if name in unrecorded:

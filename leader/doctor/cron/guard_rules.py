@@ -45,6 +45,7 @@ def check_guard_prefix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
         prefix = [word for word in call.before if not GUARD_SETTING.match(word.text)]
         jobs = _leader_only_jobs(script)
         words = [*job.words for job in jobs]
+        # If `leader` is only an argument, as in `dotenv leader is-leader`, the wrapper is not a known one.
         names = _prefix_names(prefix) if call.is_executed else _unknown_wrapper(prefix, crontab)
         # In `timeout 5s leader is-leader && timeout 1h job`, each has its own prefix.
         if jobs and (lost := names - _prefix_names(words) - set(map(program_name, words))):
@@ -138,7 +139,10 @@ def _is_surely_unguarded(line: CrontabLine, script: ParsedShellLine, rest: list[
 
 
 def _from_inverted_guard(script: ParsedShellLine) -> list[ShellPipeline]:
-    """Return the pipelines from `leader is-leader ||` on, if followers run all their jobs."""
+    """Return the pipelines from `leader is-leader ||` on, if followers run all their jobs.
+
+    That is so for `leader is-leader || job`. In `leader is-leader || exit 0; job`, only the leader runs it.
+    """
     for index, guard in enumerate(pipelines := script.tree.pipelines):
         call = script.calls.get(id(guard.parts[-1]))
         if call and call.name == "is-leader" and guard.operator == "||" and not guard.is_negated:

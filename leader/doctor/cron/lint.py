@@ -73,7 +73,7 @@ def lint_crontab(
     """Run the lint rules on a crontab, and return the first finding of each code and line."""
     host = crontab.host
     checks_all = crontab.uses_leader or host.is_deploy_check or host.scheduler
-    # `leader cron` has a stricter check of the encoding.
+    # `leader cron` decodes its file itself, so the mistakes of a system cron do not apply.
     findings = [] if host.scheduler else list(file_rules.check_encoding(content, host.cron, crontab.name))
     for rule in RULES if checks_all else RULES_WITHOUT_LEADER:
         if not (rule in skipped or (host.scheduler and rule.needs_system_cron)):

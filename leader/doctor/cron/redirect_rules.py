@@ -106,6 +106,7 @@ def _contains_job(script: ParsedShellLine, command: ShellCommand, on_follower: s
         script, bodies = inner, [inner.tree]
     else:
         return False
+    # Inside a group or `sh -c`, even `is-leader` counts, because the job follows it there.
     return any(
         _is_job_guard(script.calls[id(each)])
         if id(each) in script.calls
@@ -127,7 +128,10 @@ def _starts_job(call: ParsedLeaderCommand) -> bool:
 
 
 def _truncated_files(command: ShellCommand, *, is_dash: bool) -> Iterator[str]:
-    """Yield the files that a command truncates by a redirection, or as `tee` without `-a`."""
+    """Yield the files that a command truncates by a redirection, or as `tee` without `-a`.
+
+    These are a and b in `tee a > b`, and none in `tee -a a >> b 2> /dev/null`.
+    """
     patterns = [TRUNCATING_REDIRECT] if is_dash else [TRUNCATING_REDIRECT, BASH_TRUNCATING_REDIRECT]
     matches = (pattern.fullmatch(redirect) for redirect in command.redirects for pattern in patterns)
     files = [match["file"] for match in matches if match]

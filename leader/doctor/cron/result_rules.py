@@ -149,7 +149,11 @@ def check_filters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def _final_filters(
     script: ParsedShellLine, commands: ShellCommandList, *, has_pipefail: bool
 ) -> Iterator[tuple[ParsedShellLine, ShellPipeline, SimpleShellCommand]]:
-    """Yield each filtering grep that can determine the exit code of `commands`, with its script and pipe."""
+    """Yield each filtering grep that can determine the exit code of `commands`, with its script and pipe.
+
+    Only the last pipeline counts. Its last stage decides, or with pipefail any stage:
+    `job | grep -v OK | mail` has such a grep only with pipefail.
+    """
     pipeline = commands.pipelines[-1]
     if pipeline.is_negated or pipeline.operator == "&":
         return
@@ -234,7 +238,10 @@ def check_conditions(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 
 def _suggest_test_before_guard(crontab: ParsedCrontab, line: CrontabLine) -> str:
-    """Return the advice to test the date first, with a guard that keeps the job's name and settings."""
+    """Return the advice to test the date first, with a guard that keeps the job's name and settings.
+
+    A line under leader-once has no call to keep, so its variables become the options of `leader once`.
+    """
     call, place = "leader once …", "an unguarded file"
     if line.job:
         is_on_path = crontab.host.has_program("leader", crontab.host.cron.path)

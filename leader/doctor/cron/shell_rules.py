@@ -99,6 +99,7 @@ def check_replaced_shell(crontab: ParsedCrontab) -> Findings:
     `SHELL=/bin/bash` directly above the guard looks as if bash ran the jobs, but /bin/sh does.
     """
     for (setting, own_lines), (guard, lines) in pairwise(_shell_sections(crontab)):
+        # It has an effect on lines of its own, and /bin/sh is what the guard uses anyway.
         if own_lines or _shell_name(setting) in ("sh", "dash", ONCE_SHELL):
             continue
         changed = [line for line in lines if line.job and not line.job.error and line.interpreter == "sh"]
@@ -194,7 +195,7 @@ def _bash_syntax(script: ParsedShellLine) -> Iterator[str]:
         yield from BASH_EXPANSION.findall(QUOTED_OR_ESCAPED.sub(r" \g<double>", text))
     for command, _ in simple_commands(script.tree):
         name, words = command_name(command), {word.text for word in command.words}
-        if name in BASH_BUILTINS & words:
+        if name in BASH_BUILTINS & words:  # `source`, but not a program such as ./source
             yield name
         elif name in ("[", "test") and "==" in words:
             yield "=="

@@ -326,7 +326,7 @@ def check_variable_names(crontab: ParsedCrontab) -> Findings:
         if name in known:
             continue
         similar = get_close_matches(name.upper(), CRONTAB_VARIABLES, 1, MIN_SIMILARITY)
-        if similar or name.startswith("LEADER_"):
+        if similar or name.startswith("LEADER_"):  # LEADR_JOB and LEADER_FOO, but not MAILTO
             summary, impact = f"{name} is not a setting of leader", "it is ignored"
             remedy = f"write {similar[0]}" if similar else f"use one of {', '.join(CRONTAB_VARIABLES)}"
             if name in AGENT_VARIABLES:
