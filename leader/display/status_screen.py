@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from textwrap import wrap
+from textwrap import TextWrapper
 
 from leader.base.durations import format_duration
 from leader.base.plurals import format_count
@@ -70,10 +70,9 @@ def _is_in_trouble(job: JobStatusPresenter) -> bool:
 
 def _count_lines(parts: Sequence[OutputPart], width: int) -> int:
     """Estimate the height of output whose tables have one line per row."""
+    wrapper = TextWrapper(max(3, width), subsequent_indent="  ", break_on_hyphens=False)
     return sum(
-        1 + len(part.rows)
-        if isinstance(part, TableData)
-        else len(wrap(part.text, max(3, width), subsequent_indent="  ", break_on_hyphens=False)) or 1
+        1 + len(part.rows) if isinstance(part, TableData) else len(wrapper.wrap(part.marker + part.text)) or 1
         for part in parts
     )
 

@@ -103,7 +103,7 @@ def verdict_lines(verdict: Verdict) -> Iterator[StyledText]:
         # The remedies of one kind differ mostly in a name, and would push the tables off the screen.
         if message.problem and message.problem.key[0] not in advised_kinds:
             advised_kinds.add(message.problem.key[0])
-            yield names.cell("  do: " + message.remedy)
+            yield names.cell("do: " + message.remedy).after("  ")
     if verdict.reminders:
         yield cell(verdict.reminders, NOTE_STYLE)
 
@@ -111,10 +111,10 @@ def verdict_lines(verdict: Verdict) -> Iterator[StyledText]:
 def message_lines(message: VerdictMessage, view: ClusterStatusView) -> Iterator[StyledText]:
     """Yield a message as a list item, with its details and without its remedy."""
     if message.problem is None:
-        yield StyledText(f"  {message.text}", NOTE_STYLE)
+        yield StyledText(message.text, NOTE_STYLE, marker="  ")
         return
-    yield StyledText(f"- {message.terminal_text(view)}", message.style, f"- {message.text}")
-    yield from (ShortNames.of(view).cell("  " + detail) for detail in message.details)
+    yield StyledText(message.terminal_text(view), message.style, message.text, marker="- ")
+    yield from (ShortNames.of(view).cell(detail).after("  ") for detail in message.details)
 
 
 def describe_problem(problem: Problem, now_ms: int) -> str:

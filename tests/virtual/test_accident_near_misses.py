@@ -75,8 +75,8 @@ def test_later_alarm_does_not_excuse_a_mutant_that_hides_a_failure(cluster):
 
 SERVICE_PROBLEMS = "leader/problems/service_problems.py"
 SERVICE_MUTANTS = {
-    "wrong_target": (SERVICE_PROBLEMS, "moved to {service.leader}", "moved to {node}"),
-    "wrong_failed_node": (SERVICE_PROBLEMS, "it failed on {node}", "it failed on {service.leader}"),
+    "wrong_target": (SERVICE_PROBLEMS, "moved to {service.leader:node}", "moved to {node}"),
+    "wrong_failed_node": (SERVICE_PROBLEMS, "it failed on {node:node}", "it failed on {service.leader}"),
     "down_while_it_runs": (
         SERVICE_PROBLEMS,
         "and own.is_down]",

@@ -98,7 +98,7 @@ def test_missed_run_has_no_node_on_a_terminal() -> None:
 def test_count_of_further_failures_is_no_item_of_the_verdict() -> None:
     """It has neither a dash nor a problem's colour."""
     *_, last = verdict_lines(Verdict(HEALTHY, replace(PROBLEMS, problems=tuple(map(problem_of, "abcde")))))
-    assert last[:2] == ("  and 2 more failing jobs", "dim")
+    assert (last.marker, *last[:2]) == ("  ", "and 2 more failing jobs", "dim")
 
 
 def test_narrow_run_table_keeps_names_and_nodes_and_hides_ids_of_skips() -> None:
