@@ -3,8 +3,8 @@
 The rules evaluate facts that other modules collect; their only I/O is reading crontabs and looking up
 programs and users. The text of a finding must be enough to fix the problem.
 
-`cron/` has the rules for crontabs. `instances.py`, `nodes.py` and `this_node.py` have
-the rules for the cluster, and `cli/doctor.py` collects their facts.
+Read `instances.py` first. With `nodes.py` and `this_node.py`, it has the rules for the cluster, whose facts
+`cli/doctor.py` collects. `cron/` has the rules for crontabs.
 
 The doctor probes the cluster itself, because the agent may be down or wrong. So both usually notice a stopped
 server. A rule therefore gives its finding the `ProblemKey` of the agent's problem, and the report says each
