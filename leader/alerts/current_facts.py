@@ -35,8 +35,12 @@ def with_current_facts(
 def _with_outage(
     state: ClusterState, notifications: list[Notification], times_ms: list[int]
 ) -> Steps[list[Notification]]:
-    """Add an outage to the notifications that it explains. `times_ms` is from `_possible_outage_ms`."""
-    # The search visits every job, so it is made only for the latest time.
+    """Add an outage, a period without a leader, to the notifications that it explains.
+
+    `times_ms` has a time for each notification at which an outage would explain it, or 0.
+    """
+    # The search visits every job, so it is made only for the latest time. A lost majority names no election,
+    # because it stops all of them, so the first one stands in.
     latest = notifications[times_ms.index(max(times_ms))].alert.problem
     outage = yield from find_outage(state, latest.election or state.view.elections[0].election, max(times_ms))
     if outage is None:
@@ -44,7 +48,7 @@ def _with_outage(
     interrupted = set(outage.jobs.get(INTERRUPTED, ()))
     shown_jobs = {label: state.job_names.all_shown(jobs) for label, jobs in outage.jobs.items()}
     # A power cut from 02:00 to 02:40 explains the miss of 02:30. It also explains the interrupted run of
-    # 01:50, whose time is before the outage, so that one is found by its job.
+    # 01:50, whose time is before the outage, so that one is found by its job. Its recovery needs no cause.
     for index, notification in enumerate(notifications):
         problem = notification.alert.problem
         was_interrupted = problem.kind == ProblemKind.INTERRUPTED and notification.reports_problem

@@ -20,6 +20,7 @@ class DeliveryAttempts:
         self._refused: set[object] = set()
         """The due notifications that have been in a failed message."""
         self._was_first_sender = False
+        """Whether the last failure was this node's own turn, rather than a takeover from another node."""
 
     def plan(self, due: Sequence[Notification], now_ms: int) -> list[AlertMessage]:
         """Return the messages to try now: the full one, and a fallback that follows its failure at once.
@@ -31,7 +32,8 @@ class DeliveryAttempts:
         self._refused.intersection_update(map(_identity, due))
         if not due:
             self._failures = 0
-            # A node that only took over may never send again, so its warning would never end.
+            # The error stays displayed until the command works. But a node that only took over from another
+            # may never send again, so its error would stay forever.
             if not self._was_first_sender:
                 self.error = ""
             return []

@@ -125,7 +125,8 @@ def _list_forecasts(notifications: Sequence[Notification]) -> list[str]:
     outage = outage_of(notifications)
     if outage is None:
         return []
-    described, labels = {entry.alert.problem.shown_job for entry in notifications}, FORECAST_LABELS.values()
+    described = {entry.alert.problem.shown_job for entry in notifications}  # these have lines of their own
+    labels = FORECAST_LABELS.values()
     groups = {label: [job for job in outage.jobs.get(label, ()) if job not in described] for label in labels}
     return [f"{label}: {list_names(jobs)}" for label, jobs in groups.items() if jobs]
 
@@ -141,12 +142,13 @@ def _format_outcome(notification: Notification) -> str:
     - "pay has recovered"
     """
     problem, resolution = notification.alert.problem, notification.alert.resolution
-    reporter = f"{problem.node} reports: " if problem.is_local else ""
+    reporter = f"{problem.node} reports: " if problem.is_local else ""  # its text says only "this node"
     time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
     # After "it will be repeated", the time would seem to be that of the rerun. `format_line` adds that note.
     description = problem.fault if problem.kind == ProblemKind.INTERRUPTED else problem.message
     outcome = reporter + description + time
-    # A run's result is certain at once. Any other end is reported only once it has lasted.
+    # A run's result is certain at once. Any other problem may return, so only its final notification, a
+    # minute or more after its end, reports that end.
     if resolution is None or not (notification.is_final or notification.alert.is_about_run):
         return outcome
     ending = notification.ending

@@ -44,7 +44,7 @@ class ReadinessTracker:
         A node that reconnects at 03:00:00 is `CONNECTED` then, `MAY_SEND` at the next check, and `SETTLED`
         from 03:01:00. A check without a majority makes it `OFFLINE` again.
         """
-        has_majority = state.view.tolerates >= 0
+        has_majority = state.view.tolerates >= 0  # the number of further Redis servers that may fail
         is_reachable = any(server.votes for server in state.view.instances)
         self.has_seen_outage |= not has_majority
         self.connected_at = since(self.connected_at, uptime_ms) if has_majority and state.is_synced else None

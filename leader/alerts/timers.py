@@ -100,6 +100,8 @@ class ProblemTimers:
         if key in self.interrupted:
             return has_lasted(minutes, self.interrupted[key], uptime_ms)
         # A server that fails again just after its return must not wait five minutes to keep its alert open.
+        # An event, such as the loss of the last crontab line, has no open state to keep. So it always waits
+        # for its delay, even while the alert about an earlier one is undelivered.
         alert = self._find_alert(problem)
         if alert is not None and not alert.is_closed and not problem.properties.is_event:
             return True

@@ -52,7 +52,9 @@ def _election_faults(
 ) -> Iterator[tuple[str, Fault]]:
     """Yield each fault of these candidates in an election, after the name of its node.
 
-    A node can lack the launcher, have a line that cannot start late, or lack a line that another one has.
+    A catch-up line is one whose missed runs may start late. A node can lack the launcher, which is the cron
+    line that starts them. It can also have a catch-up line that cannot start late, or lack one that another
+    candidate has. Lines are compared by their fingerprints.
     """
     shown, fingerprint = state.job_names.shown, state.line_fingerprint
     catch_up_lines = [[line for line in node.lines(election) if line.catch_up_ms] for node in candidates]

@@ -43,7 +43,10 @@ class Outage(NamedTuple):
 
 
 def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage | None]:
-    """Return the outage of an election that included the time `at_ms`, if there was one and it is over."""
+    """Return the outage of an election that included the time `at_ms`, if there was one and it is over.
+
+    It lies between two periods of leadership: the last that began by `at_ms`, and the one after that.
+    """
     periods = [period for period in state.leaderships() if period.election == election]  # newest first
     later = [period for period in periods if parse_utc(period.began) > at_ms]
     if not later or len(later) == len(periods):  # it is not over, or this node knows no leader before it
@@ -52,16 +55,18 @@ def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage 
     # Other nodes may have led while this node was down, and their scheduled starts prove it. If this node saw
     # no leader from 1:00 to 3:00, but another node started a run at 2:30, the outage began at 2:30 or later.
     last_start_ms = yield from _last_start_before(state, following)
+    # If the previous period has no recorded end, no time without a leader is known, and this finds no outage.
     earliest_ms = max(parse_utc(previous.ended or following.began), last_start_ms)
     outage = Outage(earliest_ms, earliest_ms, parse_utc(following.began), {})
     is_failover = outage.until_ms - earliest_ms <= MAX_FAILOVER_LEASES * state.view.lease_ms
     if is_failover or not outage.covers(at_ms):
         return None
+    # Collect the affected jobs, and the earliest run that the outage cost. A late run was missed at first.
     first_loss_ms = at_ms
     for key in sorted(state.jobs):
         with state.isolate_job(key):
             job = state.jobs[key]
-            for label in dict.fromkeys(_labels(state, job, outage)):
+            for label in dict.fromkeys(_labels(state, job, outage)):  # each label once for a job
                 outage.jobs.setdefault(label, []).append(key[0])
             misses = (run.tick_ms for run in job.runs if run.state == RunState.MISSED or run.is_late)
             first_loss_ms = min((first_loss_ms, *filter(outage.covers, misses)))
@@ -89,6 +94,7 @@ def _labels(state: ClusterState, job: JobHistory, outage: Outage) -> Iterator[st
         if run.state == RunState.MISSED and outage.covers(run.tick_ms):
             forecast = state.late_run_forecast(job.key)
             # A forecast is about the job's latest miss, which may have come after the outage.
+            # A run that stays missed has no label.
             if forecast and outage.covers(forecast.tick_ms) and forecast.outcome in FORECAST_LABELS:
                 yield FORECAST_LABELS[forecast.outcome]
         elif run.state == RunState.INTERRUPTED and outage.overlaps(run.started_ms, run.wall_end_ms):

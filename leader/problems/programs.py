@@ -15,7 +15,9 @@ from leader.config.redaction import may_hold_url
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """The search path of a systemd service, and of dash if `PATH` is unset. Source: systemd.exec(5)."""
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+"""The start of a word such as `LANG=C`, which sets a variable and is not the program."""
 PROGRAM_NAME = re.compile(r"[\w.+-]{1,40}", re.ASCII)
+"""A name that is short and plain enough to show in an error, such as `curl` or `notify.sh`."""
 SHELL_BUILTINS = frozenset(
     re.findall(
         r"\S+",
@@ -54,7 +56,7 @@ def _required_programs(command: str) -> Iterator[str]:
     """
     try:
         pipelines = parse(command, is_dash=True).pipelines
-    except ShellSyntaxError:
+    except ShellSyntaxError:  # no program is certain then
         return
     # With `||`, the command may provide a fallback for a missing program.
     if not pipelines or any(pipeline.operator == "||" for pipeline in pipelines):
@@ -70,6 +72,6 @@ def _certain_program(command: SimpleShellCommand) -> str:
     if word is None or word.text in SHELL_BUILTINS:
         return ""
     sets_path = any(each.raw.startswith("PATH=") for each in command.words)
-    is_expanded = not set("$`*?[~{").isdisjoint(word.raw)
-    is_relative = "/" in word.text and not word.text.startswith("/")
+    is_expanded = not set("$`*?[~{").isdisjoint(word.raw)  # as in `$MAILER` or `~/bin/notify`
+    is_relative = "/" in word.text and not word.text.startswith("/")  # it depends on the working directory
     return "" if sets_path or is_expanded or is_relative else word.text

@@ -46,6 +46,7 @@ class DoubledRun(NamedTuple):
 
 def second_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
     """Return the event for the latest split that has doubled a run of the job. Its `subject` is the split."""
+    # Two claims are no second start if one of them never began its command.
     doubled = [
         runs for runs in _find_doubled_runs(job) if not any(is_unstarted(state, job, run) for run in runs)
     ]
@@ -53,11 +54,11 @@ def second_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
         return None
     split = max(run.split for run in doubled)
     first, *later = sorted((run for run in doubled if run.split == split), key=lambda run: run.new.tick_ms)
+    # One node may have led in both terms, and is then named once.
     places = (Sentence(t"on {node:node}") for node in dict.fromkeys((first.old.node, first.new.node)))
+    outcome = "started twice, " + join(" and ", places)
     return replace(
-        job_problem(
-            state, job, first.new, ProblemKind.SECOND_START, "started twice, " + join(" and ", places)
-        ),
+        job_problem(state, job, first.new, ProblemKind.SECOND_START, outcome),
         subject=split,
         detail=f"so did {len(later)} more of its runs" if later else "",
         at_ms=min(first.old.tick_ms, first.new.tick_ms),

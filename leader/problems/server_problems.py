@@ -23,7 +23,8 @@ def majority_remedy(state: ClusterState) -> str:
     """Say how to regain the majority, or return "" if no server is known to have failed."""
     hosts = state.server_hosts
     faults = {server.name: _fault_of(state, server) for server in state.view.instances if not server.votes}
-    # A server that responds with an error, as for a wrong password, has shown its exact cause.
+    # A server that responds with an error, as for a wrong password, has shown its exact cause, so its advice
+    # comes first. It names the server unless it applies to all failed ones.
     for name, fault in faults.items():
         if fault.advice and not fault.is_down:
             is_common = all(other.advice == fault.advice for other in faults.values())
@@ -32,6 +33,7 @@ def majority_remedy(state: ClusterState) -> str:
         return ""
     # Only a refused connection shows that a server is stopped. Silence may also be a broken network.
     start = hosts.start_advice(*faults) if all(fault.is_stopped for fault in faults.values()) else ""
+    # `start` is also empty if it is unknown where and how the servers run.
     return start or "restore access to " + hosts.title(*faults)
 
 
@@ -50,18 +52,19 @@ def _lost_server(state: ClusterState, server: RedisServerView) -> Problem:
         return Problem(
             ProblemKind.SERVER_DOWN, fault.fault, advice=fault.advice, subject=server.name, variant=fault.kind
         )
-    host = state.server_hosts.nodes.get(server.name)
+    host = state.server_hosts.nodes.get(server.name)  # the node on the server's machine, if one is known
     text, remedy = Sentence(t"{nodes_are(nodes)} down, and {fault.fault}"), fault.advice
-    if fault.is_down and nodes == [host]:
+    if fault.is_down and nodes == [host]:  # one machine, and no error reply that the text would have to quote
         text = Sentence(t"{host:node} and its Redis server are down")
-    # Silence suggests a dead machine, for which the advice about the server would not help. A refused
-    # connection shows that the machine runs, so both of its units were stopped. Otherwise the nodes have
-    # failed on machines of their own.
+    # Silence suggests a dead machine, for which the advice about the server would not help. If the host is
+    # unknown, a node that went silent at the same time is taken for it.
     if fault.is_silent and (host is None or host in nodes):
         remedy = Sentence(t"start the machine {host or nodes[0]:node}, or check its network")
+    # A refused connection shows that the machine runs, so the units of the server and the agent were both
+    # stopped. One command starts them: "systemctl start leader-redis leader".
     elif fault.is_stopped and host in nodes and state.server_hosts.launcher is ServerLauncher.SYSTEMD:
         remedy = Sentence(t"run on {host:node}: {START_UNIT} leader")
-    elif others := [node for node in nodes if node != host]:
+    elif others := [node for node in nodes if node != host]:  # they have failed on machines of their own
         remedy = join("; ", (remedy, Sentence(t"check {others:nodes}")))
     return Problem(
         ProblemKind.SERVER_DOWN,

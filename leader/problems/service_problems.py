@@ -28,6 +28,7 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
         others = [each.name for each, _ in down if each.election == service.election and each is not service]
         cause, remedy = _explain_outage(report, service.leader)
         advice = ""
+        # A leader normally hands over if its service is down, and the blocker is why this one has not.
         if blocker := BLOCKERS.get(report.blocker):  # a newer release may have other reasons
             advice = Sentence(t"{service.leader:node} still leads {service.election} because {blocker}")
         detail = f"also down: {list_names(others)}" if others else ""
@@ -90,7 +91,7 @@ def find_service_resolution(state: ClusterState, problem: Problem) -> AlertResol
     service = next((each for each in state.services if (each.election, each.name) == key), None)
     if service is not None:
         return AlertResolution.RECOVERED if _is_stable(service) else None
-    # A node that is rebooting, or that cannot report its services right now, may still have it.
+    # No node reports the service. But one that is rebooting, or cannot report right now, may still have it.
     is_any_away = any(node not in state.alive for node in state.recently_seen)
     return None if is_any_away or not state.is_service_state_complete else AlertResolution.REMOVED
 

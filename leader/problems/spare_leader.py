@@ -97,6 +97,7 @@ def unable_candidates(state: ClusterState, election: str) -> UnableCandidates:
     if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
         return UnableCandidates([], [], [])
     live = _live_candidates(state, election)
+    # A paused node is listed only as paused. One that awaits its first health check has not failed it.
     unhealthy = [node.name for node in live if not (node.fit or node.paused or node.awaits_health_check)]
     return UnableCandidates(
         [node.name for node in live if node.paused], unhealthy, missing_candidates(state, election)
@@ -119,9 +120,11 @@ def _find_problem(state: ClusterState, election: str) -> Problem | None:
     if not hosts_server:  # the group may have been scaled in, so only a spare that has died counts
         unable = unable._replace(stopped=_dead_spares(state, unable.stopped))
     has_endless_pause = any(state.conditions_of(node).is_paused_indefinitely for node in unable.paused)
+    # If a Redis server was lost with the agent, the server's problem reports both.
     has_stopped_agent = bool(unable.stopped) and not _is_machine_down(state, unable.stopped)
     if not (has_endless_pause or unable.unhealthy or has_stopped_agent):
         return None
+    # `RUNNING_SPARES` records that no cleanly stopped agent is the fault, so a scale-in may end the alert.
     return Problem(
         ProblemKind.NO_SPARE,
         Sentence(t"no node can take over {election} from {able[0]:node}"),
@@ -145,6 +148,7 @@ def _dead_spares(state: ClusterState, missing: list[str]) -> list[str]:
     """
     unpaused = {node.name for node in state.view.nodes if not node.paused}
     ms_ago = {node: state.last_seen_ms_ago[node] for node in missing if node in state.last_seen_ms_ago}
+    # The last scale-in is the latest exit of a node that deregistered or was paused. Without one, all count.
     scale_in_ms_ago = min((ms for node, ms in ms_ago.items() if node not in unpaused), default=math.inf)
     return [node for node, ms in ms_ago.items() if ms < scale_in_ms_ago]
 
@@ -167,10 +171,11 @@ def find_spare_leader_resolution(state: ClusterState, problem: Problem) -> Alert
     """
     election = problem.election
     live = _live_candidates(state, election)
-    if len(live) > 1:
+    if len(live) > 1:  # a spare runs, but may still be paused or unhealthy
         return AlertResolution.RECOVERED if len(_able_candidates(state, election)) > 1 else None
     missing = missing_candidates(state, election)
     has_separate_servers = bool(live) and not state.conditions_of(live[0].name).hosts_server
+    # The alert was about a paused, unhealthy or dead spare, in a group that may shrink on purpose.
     if problem.variant == ProblemVariant.RUNNING_SPARES and has_separate_servers:
         missing = list(filter(state.may_return, missing))  # the others were scaled in, or have expired
     is_configured = any(election in node.roles for node in state.view.nodes)

@@ -41,6 +41,7 @@ def is_unstarted(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> 
 def describe_blocking_parent(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
     """Say which job has kept a run from starting, and what was wrong with it, as in "dump was disabled".
 
+    A parent is a job in the run's `LEADER_NEEDS`, and the run's ticket names the one that has blocked it.
     A parent that did not start either is passed over, so all jobs of a chain name the one that needs repair.
     If `report` needs `load`, which needs `dump`, then `report` too says "dump had failed".
     """
@@ -52,12 +53,14 @@ def describe_blocking_parent(state: ClusterState, job: JobHistory, run: JobHisto
         chain.append(name)
         parent = _find_job(state, name, job.key[1])
         if parent is None:
+            # `leader jobs` shows short names, but `LEADER_NEEDS` takes only a job's exact name.
             is_short = state.job_names.resolve(name) != name
             return (
                 f"LEADER_NEEDS cannot use the short name {name}" if is_short else f"the job {name} is unknown"
             )
         parent_run = _last_run_before(parent, run)
         cause = parent_run and state.run_details(parent.key, parent_run.nonce).stop_cause
+        # A removed parent ends the chain, since its removal is what needs repair.
         was_blocked_too = cause == StopCause.DEPENDENCY and not state.is_removed(parent)
         if parent_run is None or not was_blocked_too:
             return f"{shown(name)} {_describe_parent(state, parent, parent_run, run)}"
@@ -88,7 +91,7 @@ def _describe_parent(
         return PLAIN_PARENT
     if run is None:  # a trimmed history may have lost it
         return NO_SUCCESS if parent.trimmed_ms else "had never run"
-    if run.is_cancelled:
+    if run.is_cancelled:  # disabling a job also cancels its waiting run
         return "was disabled" if state.disable_of(parent.key, child_run.wall_end_ms) else "was cancelled"
     # A success before the child's call did not count, or the child would have started.
     if run.shown_state == RunState.DONE and run.wall_end_ms < child_run.started_ms:
