@@ -47,7 +47,7 @@ def check_agent(facts: AgentDiagnosticData, version: str, config: Config | None)
         return [_absent(facts.error)]
     view = facts.view
     assert view is not None
-    findings = [*_version(view, version), *_leaderless(view), *_jobs(view), *_ineligibility(view)]
+    findings = [*_version(view, version), *_leaderless_elections(view), *_jobs(view), *_ineligibility(view)]
     findings += _incidents(facts.history)
     return findings if config is None else [*findings, *_configuration(facts, view, config)]
 
@@ -95,8 +95,8 @@ def _differences(view: ClusterStatusView, config: Config) -> Iterator[str]:
         "lease": (format_duration(view.lease_ms), format_duration(config.quorum.held_lease_ms)),
         "generation": (str(view.generation), str(config.quorum.generation)),
         "instances": (
-            _servers(server.name for server in view.instances),
-            _servers(server.name for server in config.quorum.all_instances),
+            _list_servers(server.name for server in view.instances),
+            _list_servers(server.name for server in config.quorum.all_instances),
         ),
         "priorities": (
             _priorities({election.election: election.priority for election in view.elections}),
@@ -108,7 +108,7 @@ def _differences(view: ClusterStatusView, config: Config) -> Iterator[str]:
             yield Sentence(t"{setting} {running} there, {configured} in the file")
 
 
-def _servers(names: Iterable[str]) -> str:
+def _list_servers(names: Iterable[str]) -> str:
     return join(", ", (Sentence(t"{name:server}") for name in sorted(names)))
 
 
@@ -116,18 +116,19 @@ def _priorities(priorities: dict[str, int]) -> str:
     return ", ".join(f"{name} {priority}" for name, priority in sorted(priorities.items()))
 
 
-def _leaderless(view: ClusterStatusView) -> Findings:
+def _leaderless_elections(view: ClusterStatusView) -> Findings:
     """Report elections without a leader, and why each candidate cannot lead."""
     for election in view.elections:
-        if election.leader or election.unknown:
+        if election.leader or election.unknown:  # `unknown`: this node cannot tell whether somebody leads
             continue
+        # A node without the election, or with priority 0, never leads it.
         candidates = [node for node in view.nodes if node.priority.get(election.election)]
         obstacles = [_obstacle(node, view.lease_ms) for node in candidates]
         # If any candidate could lead, as during a hand-over, the others' obstacles are not the reason.
         if obstacles and all(obstacles):
             reason, remedy = join("; ", obstacles), "fix that on one of them; `leader resume` ends a pause"
         else:
-            reason = Sentence(election.obstacle or WAITING_FOR_LEASE)
+            reason = Sentence(election.obstacle or WAITING_FOR_LEASE)  # this node's own obstacle, if any
             remedy = "if it lasts for longer than two leases, run `leader doctor` on the other nodes"
         summary, impact = f"nobody leads {election.election}: " + reason, "its jobs run on no node meanwhile"
         key = ProblemKey(ProblemKind.NO_LEADER, election.election)

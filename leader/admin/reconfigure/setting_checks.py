@@ -43,7 +43,7 @@ def check_health(key: str, config: Config) -> None:
     Its command is not run, because it would have this process's privileges instead of the agent's.
     """
     limits = config.fitness
-    problems = [finding.what for finding in check_health_check(config, is_agent_path=True)]
+    problems = [finding.what for finding in check_health_check(config, use_path_lookup=True)]
     if limits.command and "/" in limits.command[0] and not limits.command[0].startswith("/"):
         # The program cannot be looked up, because the agent has another working directory.
         problems.append("the program's path is not absolute")

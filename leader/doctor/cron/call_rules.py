@@ -1,4 +1,7 @@
-"""Rules for crontab commands that the shell or `leader` rejects, or that escape their guard."""
+"""Rules for crontab commands that the shell or `leader` rejects, or that escape their guard.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from difflib import get_close_matches
@@ -128,7 +131,7 @@ def check_subcommand(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 @rule(Scope.FILE)
 def check_arguments(crontab: ParsedCrontab) -> Findings:
     """Report `leader` commands in the crontab that have invalid options, job names or election names."""
-    alternative = _suggest_once_shell(crontab)
+    once_shell_advice = _suggest_once_shell(crontab)
     for line in crontab.calling:
         for script, call in line.calls:
             if not call.parsed.error:
@@ -139,7 +142,8 @@ def check_arguments(crontab: ParsedCrontab) -> Findings:
                 code = "crontab-refused"
                 edits = wrap_in_shell(script, call) if call.parsed.needs_shell else ()
             summary = f"leader {call.name} refuses this call: {call.parsed.error}"
-            remedy = "fix the arguments" if not edits else alternative if call.name == "once" else ""
+            # With edits, the corrected line is the remedy. SHELL=leader-once can replace only `leader once`.
+            remedy = "fix the arguments" if not edits else once_shell_advice if call.name == "once" else ""
             yield DoctorFinding(CRITICAL, code, summary, NO_RUN, remedy, edits, number=line.number)
 
 
@@ -172,31 +176,36 @@ def check_run_timeout(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report recurring `leader run` calls that wait for leadership without a timeout."""
     host = crontab.host
     for script, call in line.calls if line.entry.schedule else ():  # an `@reboot` line starts only once
+        # `check_arguments` reports a call with a usage error.
         if call.name != "run" or call.parsed.error:
             continue
         code = "crontab-run-unbounded"
         if "--service" in call.parsed.values:  # it accepts no --timeout
             summary, impact = "leader run --service has a schedule", "each scheduled run adds a process"
+            # `leader cron`, the scheduler for containers, has no @reboot.
             place = "outside the crontab" if host.scheduler else "from a systemd unit or with @reboot"
             yield DoctorFinding(WARNING, code, summary, impact, f"start it once, {place}")
         elif "--timeout" not in call.parsed.values:
-            severity = CRITICAL if _piles_up(line, call, host.cron) else WARNING
+            severity = CRITICAL if _waiting_runs_pile_up(line, call, host.cron) else WARNING
             summary = "leader run has no --timeout"
             impact = "on a follower it waits forever, and each scheduled run adds a process"
             edit = script.text.insert_after(call.command.end, " --timeout 10s")
             yield DoctorFinding(severity, code, summary, impact, edits=(edit,))
 
 
-def _piles_up(line: CrontabLine, call: ParsedLeaderCommand, cron: CronDialect) -> bool:
+def _waiting_runs_pile_up(line: CrontabLine, call: ParsedLeaderCommand, cron: CronDialect) -> bool:
     """Return whether each due time surely leaves another `leader run` waiting on a follower.
 
     They all start their command after a hand-over. Any program before the call may prevent that, as in
     `flock -n LOCK leader run …` or `pgrep worker || leader run …`, and `$OPTIONS` may contain a timeout.
     """
+    # anacron and systemd-cron do not start a job while its previous run is active.
     starts_second_copy = cron.starts_overlapping_runs and cron not in (ANACRON, SYSTEMD)
-    if line.job or not line.script or not starts_second_copy:  # under leader-once, followers start nothing
+    # `line.job` means SHELL=leader-once, under which a follower starts nothing of the line.
+    if line.job or not line.script or not starts_second_copy:
         return False
     programs = (*started_programs(command) for command in local_commands(line.script))
+    # Commands such as `cd` and `export` only prepare the call, so they are skipped.
     first = next((word for word in programs if word.text not in PREPARATIONS), None)
     return first is call.program and not any(word.is_expanded for word in call.own_arguments)
 
@@ -208,7 +217,7 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Findings:
     A question such as `is-leader` must be joined to them: `leader is-leader; a` guards nothing, and
     `leader is-leader && a; b` misses b. A wrapper such as `once` must be given them all, in quotes.
     """
-    alternative = _suggest_once_shell(crontab)
+    once_shell_advice = _suggest_once_shell(crontab)
     for line in crontab.calling:
         for guard in line.incomplete_guards:
             name, operator = guard.call.name, guard.operator.replace("\n", "end of the line")
@@ -219,13 +228,14 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Findings:
                 # Inside the quotes, a pipe would hide the job's exit code from `leader once`.
                 pipefail = name == "once" and operator == "|" and crontab.host.has_program("/bin/bash", "")
                 edits = wrap_in_shell(guard.script, guard.call, pipefail=pipefail)
-                remedy = alternative if name == "once" else ""
+                remedy = once_shell_advice if name == "once" else ""  # the corrected line is appended
                 remedy = remedy if edits else "put all leader-only commands into the quotes after -c"
+            # The wrong operator directly follows the question, as in `leader is-leader; a`.
             if is_question and (guard.is_next or _ends_at_bash_redirect(guard)):
                 operator = "the &> of other shells" if _ends_at_bash_redirect(guard) else operator
                 code, impact = "crontab-guard-not-joined", "the next command runs on every node"
                 summary = f"leader {name} is followed by {operator}, not by &&"
-            else:
+            else:  # the guard covers a, but not b: `leader is-leader && a; b` or `leader once job -- a; b`
                 code = "crontab-guard-ends"
                 summary = f"leader {name}{' &&' * is_question} guards the line only up to the {operator}"
                 impact = f"the command after the {operator} also runs on nodes that do not lead"
@@ -237,11 +247,14 @@ def _suggest_once_shell(crontab: ParsedCrontab) -> str:
 
     Return "" unless this cron supports that setting and it would fix at least two `leader once` lines.
     """
+    # It fixes both `leader once job -- a; b`, which leaves b unguarded, and `leader once job -- cd /srv`,
+    # which needs a shell.
     count = sum(
         any(guard.call.name == "once" for guard in line.incomplete_guards)
         or any(call.name == "once" and call.parsed.needs_shell for _, call in line.calls)
         for line in crontab.calling
     )
+    # `leader cron` (`host.scheduler`) already guards every line that way.
     if count < 2 or crontab.host.scheduler or not crontab.host.cron.supports_shell:  # noqa: PLR2004 - the advice needs several lines
         return ""
     shell = crontab.host.once_shell
@@ -254,14 +267,18 @@ def _join_to_guard(guard: IncompleteCrontabGuard) -> tuple[TextEdit, ...]:
     The commands are attached with `&&`, and grouped in braces unless `&&` joins them all:
     `leader is-leader; a; b` becomes `leader is-leader && { a; b; }`.
     """
+    # `pipeline` is the one with the check. Its `start` is the offset of the operator after it.
     text, pipeline = guard.script.text, guard.pipeline
-    if guard.operator == "|":
+    if guard.operator == "|":  # `leader is-leader | a`
         return (_replace_with_and(text, pipeline.pipes[0], "|"),)
     if _ends_at_bash_redirect(guard):
         return (text.replace_range(pipeline.start, pipeline.start + 1, ""),)  # `&>` becomes `>`
     edits = [] if pipeline.operator == "&&" else [_replace_with_and(text, pipeline.start, pipeline.operator)]
     last = guard.later[-1]
+    # A final `&` needs the braces too, or it would put the check into the background with the job.
     if last.operator == "&" or any(other.operator != "&&" for other in guard.later[:-1]):
+        # A `}` must follow `;` or `&`. Use the line's own if it ends with one. `call.end` is where its
+        # commands end.
         is_closed = last.operator in (";", "&")
         end = last.start + 1 if is_closed else guard.call.end
         edits += [
@@ -291,9 +308,9 @@ def wrap_in_shell(
     For example, `leader once job -- a; b` becomes `leader once job -c 'a; b'`, so that `b` also runs only
     on the leader. With `pipefail`, the script runs under `bash -o pipefail`.
     """
-    if script.quote == "'":  # such quotes cannot be nested
+    if script.quote == "'":  # the call is in `sh -c '…'`, and single quotes cannot be nested
         return ()
-    if not call.dashes or not call.wrapped_command:
+    if not call.dashes or not call.wrapped_command:  # no `-- COMMAND`, as in `leader once job -c 'a'; b`
         return _extend_quotes(script, call)
     text, (first, *others) = script.text, call.wrapped_command
     opening = "-c " if call.name == "once" else "-- sh -c "  # only `once` has a -c of its own
@@ -311,21 +328,25 @@ def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[
 
     A pipe or redirection applies to the whole script, so `-c 'a; b' > f` becomes `-c '{ a; b; } > f'`.
     """
-    option, line = call.own_arguments[-2:] if len(call.own_arguments) > 1 else (call.program, call.program)
+    option, quoted = (call.program, call.command, *call.own_arguments)[-2:]  # should be -c and its script
+    # `inner` is that script, or None if it could not be parsed. It has the same key as its call.
     inner = script.nested.get(next(key for key, each in script.calls.items() if each.program is call.program))
-    if option.text != "-c" or inner is None or not QUOTED_SCRIPT.fullmatch(line.raw):  # as in -c 'a'"$b"
+    # The script must be one quoted string, unlike that in -c 'a'"$b".
+    if option.text != "-c" or inner is None or not QUOTED_SCRIPT.fullmatch(quoted.raw):
         return ()
-    text, quote, end = script.text, line.raw[0], line.end
-    rest = text.text[end : call.end]
+    text, quote, end = script.text, quoted.raw[0], quoted.end
+    rest = text.text[end : call.end]  # the trailing commands: `; b`
     if quote == '"' and set(rest) & set('"$`\\'):  # these would be interpreted twice
         return ()
-    if inner.tree.end < len(inner.text.text.rstrip()):  # it ends with `;`, `&` or a comment
+    # Nothing can be appended to a script that ends with `;`, `&` or a comment.
+    if inner.tree.end < len(inner.text.text.rstrip()):
         return ()
     edits = quote_until(text, end, call.end, quote)
     first, *others = inner.tree.pipelines
     is_single_command = not (others or first.pipes or first.parts[0].redirects)
+    # Without braces, the pipe or redirection would apply only to the script's last command.
     if PIPE_OR_REDIRECT.match(rest) and not is_single_command:
-        opening = text.replace_range(line.start, line.start + 1, quote + "{ ")
+        opening = text.replace_range(quoted.start, quoted.start + 1, quote + "{ ")
         return opening, text.replace_range(end - 1, end, "; }"), *edits
     return text.replace_range(end - 1, end, ""), *edits
 
@@ -334,7 +355,7 @@ def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[
 def check_election(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report elections that are not in the configuration."""
     requested = [(f"leader {call.name}", call.election) for _, call in line.calls if call.name in GUARDS]
-    if line.job and not line.job.error:
+    if line.job and not line.job.error:  # a valid line under SHELL=leader-once
         requested.append((ONCE_SHELL, line.job.values["--election"]))
     for program, election in requested:
         # Without a configuration there are no elections to compare, and `$ELECTION` may be any of them.
@@ -354,7 +375,7 @@ def check_election(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 @rule(Scope.GUARDED)
 def check_job_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report users who lack permission to run jobs with `leader once`."""
-    user = line.entry.user or crontab.owner
+    user = line.entry.user or crontab.owner  # empty for a draft whose owner is unknown
     # After `sudo -u app`, the agent sees that user, and not the line's.
     changes_user = any(name in line.entry.line.split() for name in USER_CHANGERS)
     is_once = line.shell == ONCE_SHELL or any(call.name == "once" for _, call in line.calls)
@@ -368,13 +389,14 @@ def check_job_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def check_socket_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report users who cannot open the agent's socket, as under `[api] socket_mode = "0660"`."""
     host = crontab.host
-    if not host.socket:
-        return
     user = line.entry.user or crontab.owner
+    # BusyBox's cron does not pass a LEADER_SOCKET above the line on to it.
     socket = choose_client_socket(line.entry.settings if host.cron.supports_variables else {})
-    is_own_call = any(direct_guards(line)) and not SELECTS_SOCKET.search(line.entry.line)
-    # `check_socket` reports a line that looks for another socket than the agent's.
-    if is_own_call and socket == host.socket and host.is_socket_denied(user, socket):
+    # The user and the socket are not those above in `sudo -u app leader …` or `leader … --socket PATH`.
+    is_direct_call = any(direct_guards(line)) and not SELECTS_SOCKET.search(line.entry.line)
+    # `check_socket` reports a line that looks for another socket than the agent's. `host.socket` is empty,
+    # and so matches nothing, unless exactly one agent runs.
+    if is_direct_call and socket == host.socket and host.is_socket_denied(user, socket):
         summary, impact = f"the user {user} cannot open {socket}", "so this node never starts the job"
         remedy = "add the user to [api] group, or check [api] socket_mode and the socket's directory"
         yield DoctorFinding(CRITICAL, SOCKET_DENIED, summary, impact, remedy)

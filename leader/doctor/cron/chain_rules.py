@@ -1,4 +1,8 @@
-"""Rules for job controls that need several crontabs or the cluster: parents and cycles."""
+"""Rules for job controls that need several crontabs or the cluster: parents and cycles.
+
+In `LEADER_JOB=report LEADER_NEEDS=import COMMAND`, import is the parent, and report is its child. A job's key
+is its name and its election. `rule.py` explains the terms for the parts of a line.
+"""
 
 import os
 import re
@@ -94,8 +98,10 @@ def _is_leader_keys(crontab: ParsedCrontab, line: CrontabLine) -> Iterator[JobKe
     A child may mean `leader is-leader && backup` by `backup-k3vq7xw2ma`, or just by `backup`.
     """
     call = next((call for _, call in line.calls if call.name == "is-leader"), None)
+    # If the line has `leader once` too, the caller has already yielded that as its job.
     if call is None or line.script is None or line.once_jobs:
         return
+    # The call's only name is its election. An invalid call may have none.
     election, text = (*call.parsed.names, "")[0], line.script.text.text
     generated = job_name_for_line(first_name(line.entry.user or crontab.owner), election, os.fsencode(text))
     for name in (generated, generated.rpartition("-")[0], *JOB_ASSIGNMENT.findall(text)):
@@ -114,7 +120,7 @@ def check_job_controls(
     ]
     graph = _JobGraph(jobs)
     return [
-        *islice(_cycles(graph), MAX_FINDINGS),
+        *islice(_parent_cycles(graph), MAX_FINDINGS),
         *islice(_unknown_parents(jobs, unrecorded, cluster.job_names), MAX_FINDINGS),
         *islice(_later_parents(jobs, graph), MAX_FINDINGS),
         *_missing_reruns(jobs, graph),
@@ -136,12 +142,14 @@ class _JobGraph:
         return [key if key in self.lines else self._first_by_name[key[0]] for key in keys]
 
 
-def _cycles(graph: _JobGraph) -> Findings:
+def _parent_cycles(graph: _JobGraph) -> Findings:
     """Report each cycle, such as "a needs b, which needs a", and then search the remaining jobs for more."""
     edges = graph.edges
     while cycle := _find_cycle(edges):
+        # A job may have several lines. Name the one whose LEADER_NEEDS has the next job of the cycle.
         location = next(job.location for job in graph.lines[cycle[0]] if cycle[1] in graph.parents(job))
         # Jobs that are due at different times can take turns, once one of them has been started by hand.
+        # Jobs with the same timing cannot, and neither can a single job that needs itself.
         timings = {job.timing for key in cycle for job in graph.lines[key]}
         is_certain = len(timings) == 1 or len(set(cycle)) == 1
         first, *others = (name for name, _ in cycle)
@@ -170,7 +178,8 @@ def _unknown_parents(
 ) -> Findings:
     """Warn once of each unknown parent. It is not critical: a timer's job is unknown until its first run.
 
-    `unrecorded` has the locations of the `is-leader` lines, by name.
+    `unrecorded` has the locations of the `is-leader` lines, by name. They record no result that a child could
+    wait for. `cluster_names` is None if no running cluster was asked for its jobs.
     """
     known = {job.key[0] for job in jobs}.union(cluster_names or ())
     searched = "in the checked files" if cluster_names is None else "that the cluster knows"
@@ -181,7 +190,8 @@ def _unknown_parents(
             fault = "whose guard is-leader releases no other job"
             remedy = f"in {unrecorded[name]}, replace that guard with: leader once {name} -- COMMAND"
         else:
-            fault, similar = f"which is no job {searched}", get_close_matches(name, known - {job.key[0]}, 1)
+            fault = f"which is no job {searched}"
+            similar = get_close_matches(name, known - {job.key[0]}, 1)  # a job must not need itself
             remedy = f"write {similar[0]}" if similar else f"give that job's line LEADER_JOB={name}"
             remedy += f", unless another crontab, a timer or a program starts {name}"
         yield DoctorFinding(
@@ -237,7 +247,10 @@ def _parent_delay_ms(child: _Times, parents: Collection[_Times], now_ms: int) ->
 
 
 def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings:
-    """Warn of a job without `LEADER_RERUN` whose parent has it. `LEADER_RERUN=0` silences this."""
+    """Warn of a job without `LEADER_RERUN` whose parent has it. `LEADER_RERUN=0` silences this.
+
+    `LEADER_RERUN=1h` repeats a run that a crash has interrupted, within that window of one hour.
+    """
     windows_ms = {job.key: job.settings[RERUN] for job in jobs if job.settings[RERUN]}
     for job in jobs:
         parent = next((key for key in graph.parents(job) if key in windows_ms), None)

@@ -1,4 +1,8 @@
-"""Rules for crontab lines that share a job name, within one file or across files."""
+"""Rules for crontab lines that share a job name, within one file or across files.
+
+The first call of a job claims the run, and later calls within the job's gap (`--gap`) count as that run and
+are skipped. A line's delay is its sleep before the call. `rule.py` explains the other terms.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -42,18 +46,19 @@ def check_duplicate_jobs(crontab: ParsedCrontab) -> Findings:
     One job may have several lines on purpose, such as a full backup on Sundays and a small one on other days.
     So lines at different times are reported only if both their files and their commands differ.
     """
-    # A file that cron ignores is compared only with itself.
+    # `host.jobs` collects the jobs of all files that are checked together. A file that cron ignores is
+    # compared only with itself.
     index: JobIndex = {} if crontab.host.jobs is None or _is_ignored(crontab) else crontab.host.jobs
     for line in crontab.guarded:
-        for key, indexed, edits in _jobs(crontab, line):
+        for key, indexed, edits in _identify_jobs(crontab, line):
             earlier = index.setdefault(key, [])
             if finding := _find_conflict(indexed, earlier, crontab.host.cron):
                 remedy = finding.remedy if edits else finding.remedy + RENAME
                 yield replace(finding, remedy=remedy, edits=edits, number=line.number)
-            # Only a conflict of commands or sleeps ends the search, so thousands of copies of one line would
-            # all be compared with each other.
-            is_copy = finding is not None and not (finding.severity is CRITICAL and finding.blocks_start)
-            if not (is_copy and any(_has_same_effect(indexed, other) for other in earlier)):
+            # Do not index a copy of an earlier line, or thousands of copies would all be compared with each
+            # other. A copy has a conflict, but not one of the two certain ones that end the search early.
+            may_be_copy = finding is not None and not (finding.severity is CRITICAL and finding.blocks_start)
+            if not (may_be_copy and any(_has_same_effect(indexed, other) for other in earlier)):
                 earlier.append(indexed)
 
 
@@ -77,13 +82,15 @@ def _find_conflict(
             remedy = "give both lines a gap that is shorter than the time between their calls, or "
             if _are_due_together(line, other, cron):
                 return DoctorFinding(CRITICAL, CODE, summary, impact, remedy)
+            # The lines are not surely due in the same minute, so a later one may conflict more seriously.
             found = found or DoctorFinding(WARNING, CODE, summary, impact, remedy)
         elif has_same_delay and line.command != other.command and _are_due_together(line, other, cron):
             summary = f"{_location(other, line)} has the same job name and time, but another command"
             impact = "each run starts only one of the two commands, by chance"
             remedy = "delete the old line if a deploy has left it behind; to run both, "
             return DoctorFinding(CRITICAL, CODE, summary, impact, remedy)
-        if (finding := _check_pair(line, other, cron)) and (not found or finding.severity is CRITICAL):
+        # Keep the first finding, unless a critical one follows.
+        if (finding := _lesser_conflict(line, other, cron)) and (not found or finding.severity is CRITICAL):
             found = finding
     return found
 
@@ -117,7 +124,8 @@ def _calls_overlap(line: IndexedJobLine, other: IndexedJobLine) -> bool:
     )
 
 
-def _check_pair(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> DoctorFinding | None:
+def _lesser_conflict(line: IndexedJobLine, other: IndexedJobLine, cron: CronDialect) -> DoctorFinding | None:
+    """Report two lines of one job that run at the same time, or have different files and commands."""
     if _calls_overlap(line, other):
         summary = f"this is the same job as in {_location(other, line)}, at the same time"
         impact = "only one of the two runs each time"
@@ -171,13 +179,14 @@ def _is_conditional(line: CrontabLine) -> bool:
 def _sleeps_before_guard(line: CrontabLine) -> list[SimpleShellCommand]:
     """Return the `sleep` commands that delay the line's first `leader once`.
 
-    There are none under SHELL=leader-once, which claims the job before any command starts.
+    There are none under SHELL=leader-once (`line.job`), which claims the job before any command starts.
     """
     if line.job or line.script is None:
         return []
     scripts = line.script.all_scripts()
-    guards = {key for script in scripts for key, call in script.calls.items() if call.name == "once"}
-    before = takewhile(lambda command: id(command) not in guards, local_commands(line.script))
+    # `script.calls` has the `leader` commands, by the `id()` of the shell command.
+    once_ids = {key for script in scripts for key, call in script.calls.items() if call.name == "once"}
+    before = takewhile(lambda command: id(command) not in once_ids, local_commands(line.script))
     return [command for command in before if command_name(command) == "sleep"]
 
 
@@ -198,21 +207,23 @@ def _command_words(line: CrontabLine, sleeps: Sequence[SimpleShellCommand]) -> I
 
     So `leader once a -- dump > f` and `LEADER_RETRIES=2 leader once a -c 'dump > f'` have the same command.
     """
-    if line.script is None:
+    if line.script is None:  # the command could not be parsed
         yield from line.entry.line[line.entry.start :].split()
         return
     for script, command in all_commands(line.script):
         if any(command is sleep for sleep in sleeps):
             continue
-        call = script.calls.get(id(command))  # what it wraps is a script of its own
+        # Of `nice leader once a -- dump`, keep only the words before `leader`. `all_commands` yields the
+        # nested script `dump` separately.
+        call = script.calls.get(id(command))
         words = call.before if call else command.words
-        if nested := script.nested.get(id(command)):  # so is the argument of `sh -c`
+        if nested := script.nested.get(id(command)):  # and likewise the script in `sh -c 'dump'`
             words = [word for word in words if word.text != nested.text.text]
         yield from (word.text for word in words if not word.raw.startswith("LEADER_"))
         yield from command.redirects
 
 
-def _jobs(
+def _identify_jobs(
     crontab: ParsedCrontab, line: CrontabLine
 ) -> Iterator[tuple[tuple[str, ...], IndexedJobLine, tuple[TextEdit, ...]]]:
     """Yield the identity of each job in a line, what to compare it by, and edits that would rename it.
@@ -221,9 +232,11 @@ def _jobs(
     """
     entry, sleeps = replace(line.entry, user=line.entry.user or crontab.owner), _sleeps_before_guard(line)
     delay_ms, command = _total_sleep_ms(sleeps), tuple(_command_words(line, sleeps))
+    # A line may fail to claim its job if its user is refused, or after a test or a sleep of unknown length.
     always_claims = crontab.host.may_claim(entry.user) and delay_ms is not None and not _is_conditional(line)
+    # The 0 stands for the gap, which is set for each job below.
     indexed = IndexedJobLine(crontab.name, entry, 0, delay_ms or 0, command, always_claims)
-    if line.job:
+    if line.job:  # under SHELL=leader-once, the whole line is one job
         if not line.job.error:
             key = (*line.job.names, line.job.values["--election"], line.job.values["--socket"])
             # Two users' lines are one job only if both choose its name.
@@ -231,7 +244,7 @@ def _jobs(
             yield key, replace(indexed, gap_ms=line.job.gap_ms), ()
         return
     for script, call in line.calls:
-        if call.name != "once" or not call.parsed.names:
+        if call.name != "once" or not call.parsed.names:  # an invalid call may have no job name
             continue
         word = next(word for word in call.own_arguments if word.text == call.parsed.names[0])
         variables = {**line.entry.settings, **line.assignments}

@@ -1,4 +1,7 @@
-"""Rules for programs and final commands that replace the exit code of a failed job with 0."""
+"""Rules for programs and final commands that replace the exit code of a failed job with 0.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from collections.abc import Iterator
@@ -91,13 +94,15 @@ def check_curl(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     Beside another program, curl may only report to a monitor, or that program may check the response.
     """
     for _, root in line.job_scripts:
-        # One entry for each command that does work. It is empty unless that command is curl.
+        # One entry for each command that does work. It is empty unless that command is curl. A command
+        # with a nested script, such as `sh -c '…'`, is skipped, since that script's commands are listed too.
         requests = [
             program_words(command, {"curl"})
             for script, command in all_commands(root)
             if id(command) not in script.nested
             and command_name(command) not in FOLLOW_UP_PROGRAMS | SHELL_SETUP
         ]
+        # A curl can fail on an HTTP error if it has --fail. One that cannot is enough for the note.
         can_fail = (any(CURL_CAN_FAIL.fullmatch(word.text) for word in words) for words in requests)
         if all(requests) and not all(can_fail):
             summary = "curl without --fail exits 0 when the server answers with an error, such as 500"
@@ -110,18 +115,19 @@ def _unchecked_programs(script: ParsedShellLine, commands: ShellCommandList) -> 
 
     In `a && b; c; echo done`, these are a and b. The failure of c is left to `check_follow_ups`.
     """
+    # With `set -e` a failure ends the script, and one that reads `$?` handles failures itself.
     if _stops_on_error(script) or EXIT_CODE_VARIABLE.search(script.text.text):
         return
     last_job = max((index for index, each in enumerate(commands.pipelines) if _job_program(each)), default=0)
     unchecked: list[str] = []  # the programs of the current chain of &&
     for index, pipeline in enumerate(commands.pipelines):
-        group = pipeline.parts[-1]
+        group = pipeline.parts[-1]  # only the last stage of a pipe gives the exit code
         if isinstance(group, CompoundShellCommand) and group.kind in ("{", "("):
             yield from _unchecked_programs(script, group.lists[0])
         unchecked.append(_job_program(pipeline))
         if pipeline.operator in (";", "\n") and index < last_job:
             yield from filter(None, unchecked)
-        if pipeline.operator != "&&":
+        if pipeline.operator != "&&":  # the chain ends here; after `||`, the line handles the failure
             unchecked = []
 
 
@@ -130,7 +136,8 @@ def _hidden_results(
 ) -> Iterator[tuple[str, str, tuple[TextEdit, ...]]]:
     """Yield the program, the operator that hides its failure, and a fix, for the last job in `commands`.
 
-    `may_exit` is false if an `exit` at the end of `commands` would skip later commands.
+    For `backup || echo failed`, these are backup, `||` and edits that add an `exit 1`. `may_exit` is false if
+    an `exit` at the end of `commands` would skip later commands, as in `{ backup; rm x; }; echo done`.
     """
     pipelines = commands.pipelines
     index = _last_job_index(pipelines)
@@ -142,7 +149,7 @@ def _hidden_results(
         return
     # The job's exit code gets out. But the job may hide one inside, as `sh -c 'a || echo failed'` does.
     last = job.parts[-1]
-    if inner := script.nested.get(id(last)):
+    if inner := script.nested.get(id(last)):  # the script after -c
         yield from _hidden_results(inner, inner.tree)
     elif isinstance(last, CompoundShellCommand) and last.kind in ("{", "("):
         yield from _hidden_results(script, last.lists[0], may_exit=may_exit and not follow_ups)
@@ -208,16 +215,19 @@ def _hiding_pipeline(pipelines: list[ShellPipeline], *, stops_on_error: bool) ->
     which exit codes are then possible. `job || echo failed` ends with 0. In `job && echo ok`, the echo is
     skipped, so the failure remains. `job || [ $? = 24 ]` may end with either.
     """
+    # The flags say which exit codes are possible so far. `hiding` is where the failure was first replaced.
     hiding, may_fail, may_succeed = None, True, False
     for previous, pipeline in pairwise(pipelines):
         operator, is_test = previous.operator, _is_test(pipeline)
-        # The rule for background jobs reports the first case, and `set -e` ends the line in the second.
+        # `check_background` reports `job & …`. In `set -e; job; …`, the job's failure ends the line.
         if operator == "&" or (operator in (";", "\n") and stops_on_error and previous is pipelines[0]):
             return None
         if operator == "&&":
+            # A failure skips this pipeline and remains. After a success, only a test can add a failure.
             may_fail = may_fail or (may_succeed and is_test)
         elif operator != "||" or may_fail:
-            # A test can pass the failure on, as in `rsync … || [ $? = 24 ]`.
+            # After `;`, or after `||` and a failure, this pipeline runs and replaces the exit code. Only a
+            # test can pass the failure on, as in `rsync … || [ $? = 24 ]`.
             hiding, may_fail, may_succeed = hiding or previous, is_test, True
     return None if may_fail else hiding
 
@@ -236,6 +246,8 @@ def _keep_exit_code(
     # In `TEST && job` or `job && TEST`, a false test would become a failure too.
     if _is_test(hiding) or any(_is_test(other) and other.operator == "&&" for other in earlier):
         return ()
+    # A pipeline's `start` is the offset of the operator after it. This branch is for `||`, and the rest for
+    # `;`.
     if operator := OR_OPERATOR.match(text.text, hiding.start):
         if len(later) > 1:
             return ()  # an exit would skip the other commands
@@ -244,7 +256,8 @@ def _keep_exit_code(
             # `job || { a; b; }` has its braces already.
             return (text.insert_after(first.lists[0].end, "; exit 1"),)
         return text.replace_range(*operator.span(), "|| { "), text.insert_after(commands.end, "; exit 1; }")
-    # Only the next pipeline gets the job's exit code in $?.
+    # In `job; echo $?`, the inserted `code=$?` would reset $?, so the echo must use ${code}. Only the next
+    # pipeline is affected. It ends at its operator, or at the end of the list if it has none.
     start, end = hiding.start, later[0].start or commands.end
     uses = list(EXIT_CODE_VARIABLE.finditer(text.text, start, end))
     # Quotes could leave a variable to the outer shell, or keep it from being expanded at all.

@@ -1,4 +1,7 @@
-"""Rules for crontab content that cron ignores or misreads."""
+"""Rules for crontab content that cron ignores or misreads.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import codecs
 import re
@@ -123,6 +126,7 @@ def check_permissions(crontab: ParsedCrontab) -> Findings:
     """
     path, cron = PurePath(crontab.name), crontab.host.cron
     is_installed = crontab_owner(crontab.name) is SYSTEM
+    # Text from standard input has no file. `forbidden_mode` is 0 for a cron that is not known to check files.
     if crontab.file is None or not (is_installed or path.parent.name == "cron.d") or not cron.forbidden_mode:
         return
     mode = stat.S_IMODE(crontab.file.st_mode)
@@ -215,14 +219,14 @@ def _syntax_hint(invalid: InvalidCrontabLine, crontab: ParsedCrontab) -> str:
     text = invalid.line.strip()
     if invalid.has_bad_option:
         return "write at most one -n before the command; a system crontab needs a user name before both"
-    if re.match(r"export\s+\w+=", text):
+    if re.match(r"export\s+\w+=", text):  # export PATH=/bin
         return "leave out the word export"
-    if re.fullmatch(r"""["']?\w+["']?\s*=\s*""", text):
+    if re.fullmatch(r"""["']?\w+["']?\s*=\s*""", text):  # MAILTO=
         return f'write the empty value in quotes: {text}""'
-    if text.startswith("@"):
+    if text.startswith("@"):  # @dayly; `leader cron` (`host.scheduler`) has no @reboot
         last_names = "@monthly or @yearly" if crontab.host.scheduler else "@monthly, @yearly or @reboot"
         return f"use @hourly, @daily, @weekly, {last_names}, or the five fields"
-    if re.match(r"[*?\d]", text):
+    if re.match(r"[*?\d]", text):  # a schedule, such as 0/15 * * * ?
         names = ", ".join(field.name for field in FIELDS)
         return spelling_hint(text) or f"write five fields, with no spaces in them: {names}"
     return "put a # in front of a comment, and join a continued command into one line"
@@ -249,11 +253,11 @@ def check_schedule(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
         summary = f"some builds of {cron.name} read {' and '.join(uncertain)} as empty"
         impact = "the job may not start on those days, and leader does not report that as a missed run"
         yield DoctorFinding(WARNING, "crontab-schedule", summary, impact, remedy)
-    elif entry.schedule and entry.schedule.is_empty:
+    elif entry.schedule and entry.schedule.is_empty:  # as in `0 22-2 * * *`; `@reboot` has no schedule
         summary = "its schedule never matches" + (f", because {cause}" if ranges else "")
         remedy = remedy or "name a day of the month from 1 to 31"  # BusyBox accepts day 0
         yield DoctorFinding(CRITICAL, "crontab-never", summary, "so the job never starts", remedy)
-    elif ranges:
+    elif ranges:  # `0 12,22-2 * * *` still runs at 12
         impact = "the job starts only at the schedule's other times"
         yield DoctorFinding(CRITICAL, "crontab-schedule", cause, impact, remedy)
 
@@ -334,12 +338,14 @@ def check_guessed_format(crontab: ParsedCrontab) -> Findings:
 
     In `0 3 * * * deploy /srv/job` on a build machine, `deploy` may be either. Each word is reported once.
     """
-    host, severity, reported = crontab.host, missing_program_severity(crontab), {""}
+    host, severity = crontab.host, missing_program_severity(crontab)
+    reported = set()
+    # The format is guessed if the file's location does not show it. An anacrontab never has a user column.
     if not crontab.is_format_guessed or crontab.has_users or host.cron is ANACRON:
         return
     for line in crontab.checked_lines:
-        word = possible_user(line)
-        if word in reported or host.is_user(word) or host.has_program(word, crontab.path(line.entry)):
+        word, path = possible_user(line), crontab.path(line.entry)
+        if not word or word in reported or host.is_user(word) or host.has_program(word, path):
             continue
         reported.add(word)
         summary = f"the file was read as a user's crontab, and {word!r} is neither a user nor a program here"

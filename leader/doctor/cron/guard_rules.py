@@ -1,4 +1,7 @@
-"""Rules for `is-leader` lines whose guard takes the job's prefix, or is joined to the job with `||`."""
+"""Rules for `is-leader` lines whose guard takes the job's prefix, or is joined to the job with `||`.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from collections.abc import Sequence
@@ -40,7 +43,7 @@ def check_guard_prefix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix."""
     # The correction of an incomplete guard comes first, and changes the same words.
     for script, call in () if line.incomplete_guards else line.calls:
-        if call.name != "is-leader" or not call.before:
+        if call.name != "is-leader" or not call.before:  # `before` has the words in front of `leader`
             continue
         prefix = [word for word in call.before if not GUARD_SETTING.match(word.text)]
         jobs = _leader_only_jobs(script)
@@ -51,6 +54,7 @@ def check_guard_prefix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
         if jobs and (lost := names - _prefix_names(words) - set(map(program_name, words))):
             summary = f"only leader is-leader gets the prefix {', '.join(sorted(lost))}"
             impact = "the job is a command of its own, and runs without it"
+            # Only a known wrapper is sure to work in front of the job too.
             edits = _move_prefix(line, script, call, jobs) if call.is_executed else ()
             remedy = "" if edits else "put the prefix before each command that needs it"
             yield DoctorFinding(WARNING, "crontab-guard-prefix", summary, impact, remedy, edits)
@@ -92,14 +96,18 @@ def _move_prefix(
         for word, following in pairwise((*call.before, call.program))
         if not GUARD_SETTING.match(word.text)
     ]
+    # A variable for the guard itself, such as LEADER_SOCKET, stays. The other words are the prefix.
     prefix = "".join(line.entry.line[edit.start : edit.end] for edit in removals)
     program = jobs[0].words[0]
     # A wrapper can start neither a builtin nor an assignment.
-    is_plain = not ASSIGNMENT.match(program.raw) and program.text not in ("exec", ".", "source")
-    if is_plain and all(command_name(job) in FILTERS for job in jobs[1:]):
+    is_program = not ASSIGNMENT.match(program.raw) and program.text not in ("exec", ".", "source")
+    # Filters such as `logger` only process the first job's output, and do not need the prefix.
+    if is_program and all(command_name(job) in FILTERS for job in jobs[1:]):
         return *removals, text.insert_after(program.start, prefix)
     operator = AND_OPERATOR.match(text.text, (call.command, *call.arguments)[-1].end)
-    if not operator or script.quote or len(line.calls) > 1:  # the quotes would have to be nested
+    # The new quotes start after the guard's `&&`. They cannot be added inside other quotes, and must not take
+    # in a second `leader` command.
+    if not operator or script.quote or len(line.calls) > 1:
         return ()
     opening = text.insert_after(operator.end(), f"{prefix}{line.interpreter} -c '")
     return *removals, opening, *quote_until(text, operator.end(), call.end)
@@ -111,14 +119,15 @@ def check_inverted_guard(_crontab: ParsedCrontab, line: CrontabLine) -> Findings
     for script in line.script.all_scripts() if line.script else ():
         if not (pipelines := _from_inverted_guard(script)):
             continue
-        text, start, severity = script.text, pipelines[0].start, WARNING
+        text, start = script.text, pipelines[0].start  # the offset of the `||`
+        # Look for a `;` that ends the followers' commands, and has another command after it.
         if last := next((each for each in pipelines[1:-1] if each.operator == ";"), None):
             # The correction is `leader is-leader || { echo standby; exit 0; }; job`.
             impact, remedy = "the command after the ; runs on every node", ""
             edits = [text.insert_after(start + 2, " {"), text.insert_after(last.start, "; exit 0; }")]
             severity = CRITICAL if _is_surely_unguarded(line, script, pipelines[1:]) else WARNING
-        else:
-            impact = "only the nodes that do not lead run the job"
+        else:  # `leader is-leader || job`, where `&&` was probably meant
+            severity, impact = WARNING, "only the nodes that do not lead run the job"
             remedy = "if that is intended, use ! leader is-leader && COMMAND; otherwise "
             edits = [text.replace_range(start, start + 2, "&&")]
         summary = "leader is-leader || keeps no command from the followers"
@@ -129,10 +138,12 @@ def _is_surely_unguarded(line: CrontabLine, script: ParsedShellLine, rest: list[
     """Return whether a follower only prints a message before it runs the job: `GUARD || echo standby; job`.
 
     If it has work of its own, as in `GUARD || fetch-data; report`, the job may be meant for every node.
+    `rest` has the pipelines after the `||`.
     """
-    # Under leader-once, a follower runs nothing of the line.
+    # The IDs of the commands that a follower runs. Under SHELL=leader-once (`line.job`), there are none.
     on_follower = executed_commands(line.script, is_leader=False) if line.script and not line.job else set()
     first, *later = commands_in(*rest)
+    # A command in `script.calls` is another `leader` command, which is no job.
     unguarded = (each for each in later if id(each) in on_follower and id(each) not in script.calls)
     jobs = (each for each in unguarded if command_name(each) not in MESSAGES)
     return rest[0].operator == ";" and command_name(first) in MESSAGES and any(map(may_start_job, jobs))
@@ -144,10 +155,12 @@ def _from_inverted_guard(script: ParsedShellLine) -> list[ShellPipeline]:
     That is so for `leader is-leader || job`. In `leader is-leader || exit 0; job`, only the leader runs it.
     """
     for index, guard in enumerate(pipelines := script.tree.pipelines):
-        call = script.calls.get(id(guard.parts[-1]))
+        call = script.calls.get(id(guard.parts[-1]))  # the `leader` command that ends this pipeline, if any
+        # `! leader is-leader || job` is a correct guard.
         if call and call.name == "is-leader" and guard.operator == "||" and not guard.is_negated:
             later = commands_in(*pipelines[index + 1 :])
-            # A test, as in `|| [ $? = 1 ] || alert`, shows that the line is meant for followers.
+            # A test, as in `|| [ $? = 1 ] || alert`, shows that the line is meant for followers. And
+            # `|| exit 0` alone starts no job.
             is_intended = not any(map(may_start_job, later)) or command_name(later[0]) in TESTS
             return [] if is_intended or _leader_only_jobs(script) else pipelines[index:]
     return []

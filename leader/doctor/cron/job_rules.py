@@ -1,4 +1,7 @@
-"""Rules for the identity, placement and output of crontab jobs."""
+"""Rules for the identity, placement and output of crontab jobs.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from collections.abc import Iterator
@@ -73,9 +76,11 @@ def check_per_machine_jobs(crontab: ParsedCrontab, line: CrontabLine) -> Finding
     if line.shell != ONCE_SHELL:
         return
     everything = all_commands(line.script) if line.script else ()
+    # `echo reboot` and `ssh db reboot` do not maintain this machine.
     commands = [command for _, command in everything if command_name(command) not in TEXT_COMMANDS]
     programs = [*program_words(command, USUALLY_PER_MACHINE)[:1] for command in commands]
-    # `@reboot` and `run-parts /etc/cron.daily` are certain. A program such as certbot is only a hint.
+    # `@reboot`, which has no schedule, and `run-parts /etc/cron.daily` are certain. A program such as certbot
+    # is only a hint.
     if line.entry.schedule is None or any(map(_maintains_machine, commands)):
         severity, summary = CRITICAL, "this line is meant for every node"
     elif crontab.name == "/etc/crontab":
@@ -120,6 +125,8 @@ def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
             # `find /tmp …` may only list files. A deletion can follow a pipe, so search the whole line.
             if name == "find" and not FIND_CLEANUP_ACTION.search(line.entry.line):
                 continue
+            # Followers skip a whole line under SHELL=leader-once (`line.job`). In another, they may still run
+            # this command, as in `docker system prune; leader is-leader && job`.
             if line.job or id(command) not in executed_commands(line.script, is_leader=False):
                 yield name
 
@@ -146,12 +153,15 @@ def check_job_names(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 @rule(Scope.FILE)
 def check_unguarded(crontab: ParsedCrontab) -> Findings:
     """Report crontab lines that have no leadership check and therefore run on every node."""
+    # The launcher, `leader job catch-up`, needs no guard, and `check_guards_in_scripts` reports a guard
+    # inside a script.
     others = [it for it in crontab.lines if not (it.is_guarded or it.is_launcher or find_script_guard(it))]
     if not others:
         return
     summary = f"{format_line_numbers(others)} without is-leader, run or once"
     impact = "these run on every node, unless their programs check who leads"
     remedy = "leave them if they belong on every node; else put leader is-leader && before the command"
+    # One SHELL=leader-once saves work only for several lines, and not every cron honors SHELL.
     if len(others) > 1 and crontab.host.cron.supports_shell:
         remedy += f", or all of them into a file of their own below SHELL={crontab.host.once_shell}"
     yield DoctorFinding(INFO, "crontab-unguarded", summary, impact, remedy, number=others[0].number)
@@ -167,6 +177,7 @@ def check_mailed_output(crontab: ParsedCrontab) -> Findings:
     # A redirection would hide the output of a `once` job from `leader job logs`.
     if any(line.once_jobs for line in mailing):
         keep = "run `leader config set jobs.keep_output true` on every node"
+    # Somebody who has set a recipient wants the mail, so do not suggest turning it off.
     if any(setting.name == "MAILTO" and setting.value for setting in crontab.crontab.settings):
         remedy = f"check that every node can send mail, or {keep}"
     else:
@@ -177,7 +188,8 @@ def check_mailed_output(crontab: ParsedCrontab) -> Findings:
 def _is_mailed(crontab: ParsedCrontab, line: CrontabLine) -> bool:
     """Return whether a line uses `leader`, and has output that only cron's mail would keep."""
     is_mail_off = line.entry.settings.get("MAILTO") == "" or line.entry.mails_only_failures
-    is_kept = line.once_jobs and crontab.host.keeps_output
+    is_kept = line.once_jobs and crontab.host.keeps_output  # `leader job logs` shows it
+    # A line uses `leader` by calling it, or through SHELL=leader-once (`line.job`).
     if line.script is None or not (line.calls or line.job) or is_mail_off or is_kept:
         return False
     return _has_output(line.script, line.script.tree)
@@ -189,11 +201,13 @@ def _has_output(script: ParsedShellLine, commands: ShellCommandList) -> bool:
 
 
 def _writes_to_cron(script: ParsedShellLine, command: ShellCommand) -> bool:
+    """Return whether a command may print to cron's standard output, as `job` does, but not `job > FILE`."""
     if any(redirect.startswith((">", "1>", "&>")) for redirect in command.redirects):
         return False
-    if not isinstance(command, SimpleShellCommand):
+    if not isinstance(command, SimpleShellCommand):  # braces, a loop or an `if`
         return any(_has_output(script, body) for body in command.lists)
-    if nested := script.nested.get(id(command)):
+    if nested := script.nested.get(id(command)):  # the script in `sh -c 'job'` or `leader once a -- job`
         return _has_output(nested, nested.tree)
+    # A guard such as `leader is-leader` is silent, but another `leader` command, such as `status`, is not.
     call = script.calls.get(id(command))
     return not (call and call.name in GUARDS) and command_name(command) not in SILENT_COMMANDS

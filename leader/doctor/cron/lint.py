@@ -72,6 +72,8 @@ def lint_crontab(
 ) -> list[DoctorFinding]:
     """Run the lint rules on a crontab, and return the first finding of each code and line."""
     host = crontab.host
+    # `doctor --offline` checks any file before a deploy, and `leader cron` (`host.scheduler`) guards every
+    # line of its file, even if none mentions `leader`.
     checks_all = crontab.uses_leader or host.is_deploy_check or host.scheduler
     # `leader cron` decodes its file itself, so the mistakes of a system cron do not apply.
     findings = [] if host.scheduler else list(file_rules.check_encoding(content, host.cron, crontab.name))

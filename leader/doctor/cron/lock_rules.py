@@ -1,4 +1,7 @@
-"""Rules for ways to prevent overlapping runs: `flock`, whose lock is local, and skips that lose work."""
+"""Rules for ways to prevent overlapping runs: `flock`, whose lock is local, and skips that lose work.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from collections import Counter, defaultdict
@@ -31,6 +34,8 @@ from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 GIVES_UP = re.compile(r"(?:^| )(?:-[a-z]*[nw]|--(?:nb|nonblock|wait|timeout))")
 SUCCEEDS_ON_CONFLICT = re.compile(r"(?:^| )(?:-[a-z]*E ?|--conflict-exit-code[ =])0(?: |$)")
 IS_NOT_EXCLUSIVE = re.compile(r"(?:^| )(?:-[a-z]*[su]|--(?:shared|unlock))")
+OPTION_OR_NUMBER = re.compile(r"-.+|[\d.]+")
+"""Matches one argument before the lock file: an option, its value as in `-w 0.5`, or a file descriptor."""
 LOCAL_LOCK = "the lock is local, so after a hand-over a second copy can start on another node"
 PATH_WORD = re.compile(r"""[^\s"';&|()<>]+""")
 
@@ -56,7 +61,7 @@ def check_flock(crontab: ParsedCrontab) -> Findings:
         findings = [
             finding
             for script, command in all_commands(line.script)
-            if (finding := _check_command(line, script, command, shared_words))
+            if (finding := _check_flock_command(line, script, command, shared_words))
         ]
         # A line with several flocks gets one finding, a warning if there is any.
         yield from sorted(findings, key=lambda finding: finding.severity is INFO)[:1]
@@ -80,10 +85,11 @@ def _shared_words(crontab: ParsedCrontab) -> set[str]:
     texts: dict[object, str] = defaultdict(str)
     for line in crontab.lines:
         if "flock" in line.entry.line:
+            # A line without a job, such as an unguarded one, counts by itself.
             job = tuple(job.names for job in line.once_jobs) or line.number
             texts[job] += f" {line.entry.line}"
     own_lines = {line.entry.line for line in crontab.lines}
-    texts |= {
+    texts |= {  # the flock lines of the other files that are checked
         text: text
         for name, text in crontab.host.flock_lines
         if name != crontab.name and text not in own_lines
@@ -92,7 +98,7 @@ def _shared_words(crontab: ParsedCrontab) -> set[str]:
     return {word for word, count in counts.items() if count > 1}
 
 
-def _check_command(
+def _check_flock_command(
     line: CrontabLine, script: ParsedShellLine, command: SimpleShellCommand, shared_words: set[str]
 ) -> DoctorFinding | None:
     """Judge one `flock`, and name the guard's setting that works across nodes.
@@ -102,11 +108,13 @@ def _check_command(
     outside the guard, or if it fails on a conflict, as `-n` does without `-E 0` or `|| true`.
     """
     options, path = _parse_flock(script, command) or (None, "")
-    if options is None or IS_NOT_EXCLUSIVE.search(options):
+    if options is None or IS_NOT_EXCLUSIVE.search(options):  # `flock -s` and `flock -u` prevent no overlap
         return None
+    # A path such as `$(pwd)/a.lock` has several words, and another job must have them all.
     is_shared = bool(path) and shared_words.issuperset(PATH_WORD.findall(path))
     hides_conflict = SUCCEEDS_ON_CONFLICT.search(options) or "||" in script.text.text
     fails = GIVES_UP.search(options) and not hides_conflict
+    # A line under SHELL=leader-once (`line.job`) is configured by variables, and `leader once` by options.
     setting = "LEADER_OVERLAP=skip at the start of the command" if line.job else "leader once --overlap skip"
     severity, remedy = WARNING, f"replace flock with {setting}"
     if is_shared:
@@ -117,6 +125,7 @@ def _check_command(
         impact = "the other nodes then report a missed run"
         if is_shared:
             remedy += ", and then inside the guard"
+    # Only a named lock keeps two jobs apart. For a single job, LEADER_OVERLAP is enough.
     elif all(job.settings[LOCK] if is_shared else job.prevents_overlap for job in line.once_jobs):
         return None  # the guard prevents overlaps, so this lock is against other programs
     elif is_shared:
@@ -135,15 +144,21 @@ def _check_command(
 
 
 def _parse_flock(script: ParsedShellLine, command: SimpleShellCommand) -> tuple[str, str] | None:
-    """Return the options and the lock file ("" if unknown) of a command's `flock`, or None if it has none."""
-    call = script.calls.get(id(command))
-    # A flock after `leader once --` is found in the nested script instead.
-    words = call.before if call else command.words
+    """Return the options and the lock file ("" if unknown) of a command's `flock`, or None if it has none.
+
+    For `nice flock -w 5 /run/a.lock job`, they are "-w 5" and "/run/a.lock".
+    """
+    # If the command calls `leader`, search only the words before that, as in `flock FILE leader once …`. The
+    # flock in `leader once a -- flock FILE job` is in a nested script, which the caller passes separately.
+    leader_call = script.calls.get(id(command))
+    words = leader_call.before if leader_call else command.words
     names = [program_name(word) for word in words]
+    # flock runs only if the command starts with a wrapper: a program that runs its arguments, such as `nice`
+    # or flock itself. In `echo flock`, it is only a word.
     if command_name(command) not in WRAPPERS or "flock" not in names:
         return None
     arguments = [word.text for word in words[names.index("flock") + 1 :]]
-    options = list(takewhile(re.compile(r"-.+|[\d.]+").fullmatch, arguments))
+    options = list(takewhile(OPTION_OR_NUMBER.fullmatch, arguments))
     paths = arguments[len(options) :]
     if options and not paths:  # a file descriptor, as in `(flock 9; job) 9>FILE`
         redirection = rf"""\b{re.escape(options[-1])}[<>]+\s*["']?({PATH_WORD.pattern})"""

@@ -1,4 +1,7 @@
-"""Rules for jobs whose work is out of the guard's reach: in the background, or behind a remote client."""
+"""Rules for jobs whose work is out of the guard's reach: in the background, or behind a remote client.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from collections.abc import Iterator
@@ -39,7 +42,7 @@ REMOTE_TIMEOUT = re.compile(r"(?:^|[\s/;&|(])timeout\s")
 def check_background(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs that start their work in the background, and so always succeed."""
     for _, script in recorded_scripts(line):
-        yield from _ampersands(script)
+        yield from _check_ampersands(script)
         # An earlier command may start a service that the job needs, such as an SSH tunnel.
         last = script.tree.pipelines[-1].parts[-1]
         words = program_words(last, DETACHING_PROGRAMS) if isinstance(last, SimpleShellCommand) else []
@@ -48,7 +51,7 @@ def check_background(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
             yield DoctorFinding(WARNING, "crontab-background", summary, BACKGROUND_IMPACT, remedy)
 
 
-def _ampersands(script: ParsedShellLine) -> Findings:
+def _check_ampersands(script: ParsedShellLine) -> Findings:
     """Report each `&`. A bare `wait` makes the run last long enough, but always returns 0."""
     text, tree = script.text, script.tree
     waits = [command for command, _ in simple_commands(tree) if command_name(command) == "wait"]
@@ -56,10 +59,10 @@ def _ampersands(script: ParsedShellLine) -> Findings:
         return  # `wait PID` returns that command's exit code
     summary, impact = "& starts a command in the background", HIDDEN_FAILURE if waits else BACKGROUND_IMPACT
     for pipeline in _all_pipelines(tree):
-        # The rule for bash syntax reports `&>`, which dash reads as `&`.
+        # The rule for bash syntax reports `&>`, which dash reads as `&`. `start` is the operator's offset.
         if pipeline.operator != "&" or text.text.startswith("&>", pipeline.start):
             continue
-        if pipeline is tree.pipelines[-1]:
+        if pipeline is tree.pipelines[-1]:  # a final `&` can simply be deleted
             edit = text.replace_range(tree.end, pipeline.start + 1, "")
             yield DoctorFinding(WARNING, "crontab-background", summary, impact, edits=(edit,))
         else:
@@ -74,28 +77,30 @@ def check_remote_commands(_crontab: ParsedCrontab, line: CrontabLine) -> Finding
         for pipeline in _all_pipelines(script.tree):
             # The commands after a pipe are skipped: they end with their input.
             if isinstance(source := pipeline.parts[0], SimpleShellCommand) and not job.error:
-                yield from _check_client(job, source)
+                yield from _check_remote_client(job, source)
 
 
-def _check_client(job: LeaderCommandArguments, command: SimpleShellCommand) -> Findings:
+def _check_remote_client(job: LeaderCommandArguments, command: SimpleShellCommand) -> Findings:
     """Report `ssh db backup` or `docker exec db backup` under a local limit, but without `timeout` there."""
     words = program_words(command, {"ssh", *CONTAINER_CLIENTS})
     arguments = [word.text for word in words[1:]]
     if not words or REMOTE_TIMEOUT.search(" ".join(arguments)):
         return
+    # `words` starts at the client, so `before` has its wrappers, such as `timeout 1h`.
     client, before = program_name(words[0]), [program_name(word) for word in command.words[: -len(words)]]
     if client == "ssh":
         # With -tt the remote command gets SIGHUP, and `rsync -e ssh` ends its own remote process.
         survives, example = "-tt" not in arguments and "rsync" not in before, "ssh HOST"
     else:
+        # A command that `docker exec` starts outlives that client. Other subcommands are not reported.
         survives, client, example = "exec" in arguments, f"{client} exec", f"{client} exec …"
     # `timeout 1h ssh …` is the author's own choice, unless a retry then starts a second copy.
-    limit_ms = MAX_RUN.from_options(job.values)
+    limit_ms = MAX_RUN.from_options(job.values)  # 0 without LEADER_MAX_RUN
     if not survives or not (limit_ms or ("timeout" in before and job.retry_delays_ms)):
         return
     summary = f"the time limit ends only {client}, not the command that it started"
     impact = "that command keeps running, and a retry or the next run starts another copy beside it"
-    # timeout(1) accepts only one unit.
+    # 90% of the local limit, so that the remote one ends first. In seconds: timeout(1) accepts only one unit.
     seconds = f"{max(1, limit_ms * 9 // 10_000)}s" if limit_ms else "DURATION"
     remedy = f"set a shorter limit on the far side: {example} timeout {seconds} COMMAND"
     yield DoctorFinding(WARNING, "crontab-remote-limit", summary, impact, remedy)

@@ -3,6 +3,8 @@
 In `leader once dump -- pg_dump > FILE`, each node's shell truncates the file before it starts the guard. On
 shared storage, a follower whose cron is a little late thus erases what the leader has written. No guard runs
 early enough to prevent that, so the line must change.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
 """
 
 import re
@@ -42,6 +44,7 @@ from leader.jobs.crontab.guarded_lines import (
 from leader.jobs.crontab.parser import CrontabLine, ParsedCrontab
 
 TRUNCATING_REDIRECT = re.compile(r"(?:\d*>\|?+|&>)(?![>&])(?P<file>.+)")
+"""Matches `>FILE`, `2>FILE`, `>|FILE` and `&>FILE`, but not `>>FILE` or `2>&1`."""
 BASH_TRUNCATING_REDIRECT = re.compile(r">&(?!\d*-?$)(?P<file>.+)")
 """Under dash, `>& FILE` is a syntax error, which another rule reports."""
 STREAM = re.compile(r"/dev/.*|/proc/[^/]+/fd/.*")
@@ -54,7 +57,8 @@ APPEND_OPTION = re.compile(r"-[a-z]*a[a-z]*|--append")
 @rule(Scope.CALLING)
 def check_truncated_files(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a file that gets a guarded job's output, but that every node truncates."""
-    # leader-once guards a whole line. And the correction of an incomplete guard moves the file too.
+    # SHELL=leader-once (`line.job`) guards a whole line with its redirections. And the correction of an
+    # incomplete guard, as in `leader once a -- x; y > FILE`, moves the file into the job too.
     if line.script is None or line.job or line.incomplete_guards:
         return
     on_follower = executed_commands(line.script, is_leader=False)
@@ -97,12 +101,13 @@ def _contains_job(script: ParsedShellLine, command: ShellCommand, on_follower: s
     """Return whether a follower reaches a guard in this command, and the guard's job is in it too.
 
     That is so for `leader once …` and `( leader is-leader && job )`, but not for `leader is-leader` alone.
+    `on_follower` has the IDs of the commands that a follower runs.
     """
     if isinstance(command, CompoundShellCommand):
         bodies = command.lists
-    elif call := script.calls.get(id(command)):
+    elif call := script.calls.get(id(command)):  # a `leader` command
         return id(command) in on_follower and _starts_job(call)
-    elif inner := script.nested.get(id(command)):
+    elif inner := script.nested.get(id(command)):  # sh -c 'SCRIPT'
         script, bodies = inner, [inner.tree]
     else:
         return False
@@ -150,10 +155,14 @@ def _move_inside_guard(
     `leader once dump -- pg_dump > db.sql` becomes `leader once dump -c 'pg_dump > db.sql'`.
     """
     call = script.calls.get(id(command))
+    # The command must itself be `leader once` or `leader run`, and not be in a nested script, where the new
+    # quotes would be inside others.
     if call is None or not _starts_job(call) or script is not line.script:
         return ()
+    # The parsed redirections have no offsets, so read the command's tokens again, up to the next operator.
     later = (each for each in tokenize(script.text.text, is_dash=is_dash) if each.start > call.program.start)
     tokens = takewhile(lambda token: token.kind != "operator", later)
+    # The job is the command after `--`, or else the last argument: the script after -c.
     job_start = (call.wrapped_command or call.arguments[-1:])[0].start
     moved = [token for token in tokens if token.start >= job_start]
     # In `leader once dump > db.sql -- pg_dump`, the redirection precedes the job, and would stay outside.
@@ -161,9 +170,10 @@ def _move_inside_guard(
     # After `sudo -u app`, that user would have to open the file.
     changes_user = any(program_name(word) in USER_CHANGERS for word in call.before)
     # In `day=$(date); leader once … > $day.sql`, the job's own shell would not know the variable.
+    # Any assignment or command before `leader`, shown by =, ; or &, may have set it.
     has_variable = any(re.search(r"\$[\w{$?]", token.raw) for token in moved)
     needs_variable = has_variable and re.search(r"[=;&]", script.text.text[: call.program.start])
-    # `leader run` has no -c, and gets `sh -c`.
+    # `leader run` has no -c, and gets `sh -c`, which may not understand a line that was written for bash.
     needs_other_shell = call.name == "run" and line.interpreter != "sh"
     if not moves_all or changes_user or needs_variable or needs_other_shell:
         return ()

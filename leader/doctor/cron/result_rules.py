@@ -1,4 +1,7 @@
-"""Rules for jobs whose recorded exit code does not show whether they succeeded."""
+"""Rules for jobs whose recorded exit code does not show whether they succeeded.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 import shlex
@@ -50,17 +53,19 @@ LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_pipes(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report pipelines that hide the failure of a job."""
+    """Report pipelines that hide the failure of a job: `backup | gzip` has the exit code of gzip."""
     if _has_pipefail(line):
         return
     for _, script in recorded_scripts(line):
-        # leader-once sees the exit code of some stages of its own line, but not of those in `sh -c '…'`.
+        # SHELL=leader-once (`line.job`) sees the exit code of some stages of its own line, if it knows the
+        # shell. It does not see those in a nested script, such as `sh -c '…'`.
         is_observed = script is line.script and line.job and line.interpreter in ("sh", *OBSERVED_SHELLS)
         stages = observed_stages(script.tree, script.text.text) if is_observed else ()
         observed = {id(pipeline.parts[index]) for pipeline, index in stages}
-        for program, is_recorded in islice(_piped_programs(script.tree, observed), 1):
+        for program, is_recorded in islice(_piped_programs(script.tree, observed), 1):  # the first is enough
             summary = f"a pipe hides the exit code of {program}"
             impact = LATER_COMMANDS_RUN if is_recorded else HIDDEN_FAILURE
+            # pipefail at the start of the line would not reach the shell of a nested script.
             edits = _enable_pipefail(line) if script is line.script else ()
             remedy = "" if edits else "run the pipeline with bash -o pipefail -c 'LINE'"
             edits += _allow_inner_filters(script) if edits else ()
@@ -87,7 +92,8 @@ def _piped_programs(
     """Yield the programs whose failure a pipe would hide, such as `backup` in `backup | gzip`.
 
     `leader-once` records the failure of the `observed` stages, so those matter only before a later command.
-    Each program comes with whether it is one of them.
+    Each program comes with whether it is one of them. `observed` has their IDs, and `is_last` is false if
+    `commands` is a group that other commands follow.
 
     Trivial programs such as `echo` are skipped. Pipelines that end in grep or head are skipped too: those
     programs may close the pipe early, so the usual fix (`pipefail`) would report false failures.
@@ -102,6 +108,7 @@ def _piped_programs(
             continue
         for source in sources:
             names = map(command_name, commands_in(replace(pipeline, parts=[source])))
+            # An observed stage at the end of the line hides nothing: the run fails, and no command follows.
             if not ((is_observed := id(source) in observed) and ends_line):
                 yield from ((name, is_observed) for name in names if name not in TEXT_SOURCES | TESTS)
 
@@ -135,11 +142,13 @@ def check_filters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
         remedy = "write { grep … || test $? = 1; }, with bash's pipefail if a job is piped into it"
         # Once grep always succeeds, only pipefail can show the failure of the job before it.
         needs_pipefail = not has_pipefail and any(len(pipeline.parts) > 1 for _, pipeline, _ in filters)
+        # With pipefail, a grep in the middle of a pipe counts too, so correct those as well.
         fixes = [
             _allow_no_match(script, grep)
             for script, _, grep in _final_filters(root, root.tree, has_pipefail=True)
         ]
         if needs_pipefail:
+            # pipefail at the start of the line would not reach the shell of a nested script.
             is_own_shell = all(script is line.script for script, _, _ in filters)
             fixes.append(_enable_pipefail(line) if is_own_shell else ())
         edits = tuple(*fix for fix in fixes) if all(fixes) else ()
@@ -155,13 +164,15 @@ def _final_filters(
     `job | grep -v OK | mail` has such a grep only with pipefail.
     """
     pipeline = commands.pipelines[-1]
+    # `! job | grep ERROR` uses grep's exit code on purpose, and after `&` the exit code is always 0.
     if pipeline.is_negated or pipeline.operator == "&":
         return
     for part in pipeline.parts if has_pipefail else pipeline.parts[-1:]:
         if isinstance(part, CompoundShellCommand):
-            # The first list of an `if` or a loop is its condition.
+            # Take the last list, since the first of an `if` or a loop is its condition. An empty `case` has
+            # no list.
             yield from _final_filters(script, part.lists[-1], has_pipefail=has_pipefail) if part.lists else ()
-        elif inner := script.nested.get(id(part)):
+        elif inner := script.nested.get(id(part)):  # sh -c 'SCRIPT'
             yield from _final_filters(inner, inner.tree, has_pipefail=has_pipefail)
         elif _is_filter(part):
             yield script, pipeline, part
@@ -196,12 +207,11 @@ def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str
 @rule(Scope.GUARDED, is_advisory=True, needs_system_cron=True)
 def check_primary_tests(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report guarded lines that choose their machine themselves, by testing for the database's primary."""
-    if not _tests_for_primary(line):
-        return
-    summary = "this line seems to test for the database's primary, so it may be meant for every node"
-    impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
-    remedy = "move it to a file without a guard, or remove the test and connect to the primary's address"
-    yield DoctorFinding(INFO, "crontab-primary-test", summary, impact, remedy)
+    if _tests_for_primary(line):
+        summary = "this line seems to test for the database's primary, so it may be meant for every node"
+        impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
+        remedy = "move it to a file without a guard, or remove the test and connect to the primary's address"
+        yield DoctorFinding(INFO, "crontab-primary-test", summary, impact, remedy)
 
 
 def _tests_for_primary(line: CrontabLine) -> bool:
@@ -223,36 +233,42 @@ def check_conditions(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
         # After a test for the primary, the usual remedy would hide that the job runs nowhere.
         if not tests or _tests_for_primary(line):
             continue
-        fixes = [_exit_if_false(script, test) for test in tests if _tests_date(test)]
-        edits = tuple(*fix for fix in fixes) if all(fixes) else ()
+        # One fix for each test of the date. It is empty if that test cannot be edited.
+        date_fixes = [_exit_if_false(script, test) for test in tests if _tests_date(test)]
+        edits = tuple(*fix for fix in date_fixes) if all(date_fixes) else ()
         summary = "the job exits with 1 whenever its test is false"
         impact = "such a run is recorded as failed, and raises an alert"
         remedy = f"if you accept that {IDLE_SUCCESS}, "
         remedy += "" if edits else "write: TEST || exit 0; COMMAND"
-        # `leader cron` has no unguarded file, and a job with catch-up needs its due times to be known.
-        can_test_first = fixes and not job.error and not crontab.host.scheduler
+        # `leader cron` (`host.scheduler`) has no unguarded file, and an invalid job has no settings to keep.
+        # A job that may start late, as with LEADER_CATCH_UP, needs its due times to be known.
+        can_test_first = date_fixes and not job.error and not crontab.host.scheduler
         if can_test_first and not job.settings.max_late_ms:
             remedy = f"{_suggest_test_before_guard(crontab, line)}. Or, {remedy}"
-        severity = WARNING if fixes else INFO  # another test, such as `[ -d /mnt ]`, may be meant to fail
+        # Another test, such as `[ -d /mnt ]`, may be meant to fail.
+        severity = WARNING if date_fixes else INFO
         yield DoctorFinding(severity, "crontab-condition", summary, impact, remedy, edits)
 
 
 def _suggest_test_before_guard(crontab: ParsedCrontab, line: CrontabLine) -> str:
     """Return the advice to test the date first, with a guard that keeps the job's name and settings.
 
-    A line under leader-once has no call to keep, so its variables become the options of `leader once`.
+    A line under SHELL=leader-once (`line.job`) has no call to keep, so its variables become the options of
+    `leader once`: `LEADER_JOB=a LEADER_RETRIES=2 …` becomes `leader once a --retries 2 -c 'JOB'`.
     """
     call, place = "leader once …", "an unguarded file"
     if line.job:
         is_on_path = crontab.host.has_program("leader", crontab.host.cron.path)
+        # `host.program` is the full path of `leader`, or empty if it was not found.
         program = "leader" if is_on_path else crontab.host.program or "leader"
         words = [program, "once", line.assignments.get("LEADER_JOB") or "NAME"]
         defaults = {"--election": "default", "--socket": choose_client_socket({})}
         for option, value in line.job.values.items():
-            if option != "--wait" and value != defaults.get(option):  # a crontab cannot set the wait
+            # leader-once computes --wait itself, so it is not one of the line's settings.
+            if option != "--wait" and value != defaults.get(option):
                 words += [option, value]
         call = f"{shlex.join(words)} -c 'JOB'"
-        if line.interpreter != "sh":
+        if line.interpreter != "sh":  # the line has a LEADER_SHELL, which the new file must keep
             place += f" with SHELL={line.job.shell}"
     return (
         f"test the date before the guard, in {place}: `TEST && {call}`. "

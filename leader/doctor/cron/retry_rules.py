@@ -1,4 +1,7 @@
-"""Rules for jobs with retries, and for `--force` in a crontab."""
+"""Rules for jobs with retries, and for `--force` in a crontab.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 
@@ -47,9 +50,13 @@ def _has_shared_stream(script: ParsedShellLine, commands: ShellCommandList, *, i
 
 
 def _retries_in_shared_stream(script: ParsedShellLine, part: ShellCommand, *, is_shared: bool) -> bool:
-    """Search one command. In `{ leader once --retries 2 a -- x; } > f`, the braces pass their stream on."""
+    """Search one command. In `{ leader once --retries 2 a -- x; } > f`, the braces pass their stream on.
+
+    `is_shared` says that the command is in a redirection or pipe, which is opened once for all its attempts.
+    """
     if isinstance(part, CompoundShellCommand):
         return any(_has_shared_stream(script, body, is_shared=is_shared) for body in part.lists)
+    # The command may be a `leader` call, have a nested script as `sh -c` does, or both.
     call, inner = script.calls.get(id(part)), script.nested.get(id(part))
     if is_shared and call and call.name == "once" and not call.parsed.error and call.parsed.retry_delays_ms:
         return True

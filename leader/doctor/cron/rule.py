@@ -7,6 +7,27 @@
 
 This rule is called for each guarded line, and its findings get that line's number. The rules of a module run
 in the order of their definitions.
+
+The rules' terms, for the line `0 3 * * * nice leader once dump -c 'pg_dump | gzip' && echo ok`:
+
+- A guard restricts a command to the leader. It is either a call of `leader once`, `run`, `is-leader` or
+  `wait`, or a `SHELL=/usr/bin/leader-once` above the line, which makes the whole line one job.
+- `line.job` has the name and options of that whole-line job. It is None under any other shell, as here.
+  `line.once_jobs` has the valid jobs of both leader-once and `leader once`.
+- `line.entry` is what cron reads. Its `schedule` is None for `@reboot`, and its `settings` are the variables
+  on the lines above. `line.assignments` are the variables at the start of the command.
+- `line.script` is the parsed command, or None if it cannot be parsed. A nested script is one that a command
+  wraps: `pg_dump | gzip`. `script.quote` is the quote around it, and "" for the line's own script.
+- A call is a `leader` command: `call.before` is `nice`, `call.program` is `leader`, `call.name` is `once`,
+  and `call.parsed` has its options or its usage error. `line.calls` has each call with its script.
+- `script.calls` and `script.nested` give a command's call and nested script, if it has them. Their key is
+  `id(command)`, because equal commands may occur twice. Sets of commands hold such IDs too.
+- A script is a list of pipelines, whose `parts` are the commands between the pipes. `pipeline.operator` is
+  the operator after it, such as `&&`, and `pipeline.start` is that operator's offset.
+- A word's `raw` form has its quotes, and its `text` does not.
+- A finding's `edits` correct the line. "write line N as: …" is then appended to its remedy, which is
+  therefore empty, or ends with a word such as "or ".
+- `host.scheduler` is set if `leader cron` replaces the system's cron, as in a container.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,4 +1,7 @@
-"""Rules for `SHELL=` lines, and for commands that need another shell than the one that runs them."""
+"""Rules for `SHELL=` lines, and for commands that need another shell than the one that runs them.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from bisect import bisect
@@ -25,7 +28,9 @@ from leader.model.inventory import SHELL_OVERRIDDEN
 
 BASH_BUILTINS = {"source", "[[", "pushd", "popd", "shopt", "declare", "let", "disown", "mapfile"}
 BASH_EXPANSION = re.compile(r"\$\{?(?:RANDOM|PIPESTATUS)\b|\$\{\w+(?:[/^,\[]|:\d)[^{}]*\}")
+"""Finds `$RANDOM`, `$PIPESTATUS`, and forms such as `${a/b/c}`, `${a^}`, `${a[0]}` and `${a:1}`."""
 BASH_OPERATOR = re.compile(r"&>>?|<<<|(?<!\$)\{[\w./-]{0,80}(?:,|\.\.)[\w.,/-]{0,80}\}")
+"""Finds `&>`, `&>>`, `<<<`, and brace expansions such as `{a,b}` and `{1..5}`."""
 QUOTED_OR_ESCAPED = re.compile(r"""(?P<double>"(?:[^"\\]|\\.)*+")|'[^']*'|\\.""")
 
 
@@ -43,6 +48,7 @@ def check_shell(crontab: ParsedCrontab, setting: CrontabVariable) -> Findings:
         impact = "some lines would run on every node"
         remedy = "guard each line on its own: leader once JOB -c 'LINE'"
         yield DoctorFinding(CRITICAL, "crontab-shell-unfit", summary, impact, remedy)
+    # cron does not search PATH for the shell, so `SHELL=bash` fails too. A full path needs no PATH.
     elif not setting.value.startswith("/") or not host.has_program(setting.value, ""):
         path, summary = _find_shell(crontab, setting), f"there is no program {setting.value!r}"
         impact = "cron treats everything after the = as a program's path, and runs no line if it is missing"
@@ -66,6 +72,7 @@ def check_guard_scope(crontab: ParsedCrontab) -> Findings:
     guards = [setting for setting, _ in _shell_sections(crontab) if _shell_name(setting) == ONCE_SHELL]
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
     has_unguarded_jobs = len(crontab.guarded) < len(crontab.lines)
+    # An unused guard is harmless if every line has its own, and an overridden one was reported above.
     if guards and has_unguarded_jobs and not (is_used or overrides):
         summary, number = f"SHELL={guards[-1].value} guards no line", guards[-1].number
         impact = "it applies only to the lines below it, so the jobs above it run on every node"
@@ -79,13 +86,13 @@ def _overriding_shells(crontab: ParsedCrontab) -> Findings:
     A `SHELL=/bin/bash` that cancels the guard before any job is surely a mistake. So is one whose lines have
     settings such as LEADER_JOB. Any other may begin a section for every node, and is only a warning.
     """
-    guard, guards_jobs = None, False
+    guard, guard_has_jobs = None, False  # the latest SHELL=leader-once, and whether it applies to any line
     for setting, lines in _shell_sections(crontab):
         if _shell_name(setting) == ONCE_SHELL:
-            guard, guards_jobs = setting, bool(lines)
+            guard, guard_has_jobs = setting, bool(lines)
         elif guard and (unguarded := [line for line in lines if not line.is_guarded]):
             has_settings = any(name in CRONTAB_VARIABLES for line in unguarded for name in line.assignments)
-            severity = WARNING if guards_jobs and not has_settings else CRITICAL
+            severity = WARNING if guard_has_jobs and not has_settings else CRITICAL
             summary = f"SHELL={setting.value} overrides the guard in line {guard.number}"
             impact = f"every node runs {format_line_numbers(unguarded)}"
             remedy = f"{_keep_shell_remedy(crontab, setting)}; move jobs for every node to another file"
@@ -102,6 +109,8 @@ def check_replaced_shell(crontab: ParsedCrontab) -> Findings:
         # It has an effect on lines of its own, and /bin/sh is what the guard uses anyway.
         if own_lines or _shell_name(setting) in ("sh", "dash", ONCE_SHELL):
             continue
+        # `line.job` shows that the next SHELL= is leader-once. A line with its own LEADER_SHELL keeps its
+        # shell, and one with an error does not run.
         changed = [line for line in lines if line.job and not line.job.error and line.interpreter == "sh"]
         if changed:
             summary = f"the guard in line {guard.number} replaces SHELL={setting.value}"
@@ -149,7 +158,10 @@ def check_bash_syntax(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_bash_redirects(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report `>& FILE` under dash, which accepts only a descriptor's number or `-` there."""
+    """Report `>& FILE` under dash, which accepts only a descriptor's number or `-` there.
+
+    `job >& FILE` becomes `job > FILE 2>&1`.
+    """
     edits = tuple(
         edit
         for script, shell in _scripts_with_shells(line)
@@ -191,7 +203,9 @@ def _bash_syntax(script: ParsedShellLine) -> Iterator[str]:
     """Yield the constructs that dash lacks, ignoring comments and quoted text."""
     text = script.text.text[: script.tree.end]
     yield from BASH_OPERATOR.findall(QUOTED_OR_ESCAPED.sub(" ", text))
-    if script.quote != '"':  # else the outer shell expands them
+    # In `sh -c "…"`, the outer shell expands the variables. Otherwise keep the text in double quotes, since
+    # "$RANDOM" is expanded there.
+    if script.quote != '"':
         yield from BASH_EXPANSION.findall(QUOTED_OR_ESCAPED.sub(r" \g<double>", text))
     for command, _ in simple_commands(script.tree):
         name, words = command_name(command), {word.text for word in command.words}

@@ -1,4 +1,7 @@
-"""Rules for jobs that the nodes start at different times, or too close together."""
+"""Rules for jobs that the nodes start at different times, or too close together.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 
@@ -92,12 +95,14 @@ def check_summer_time(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
     Cron starts all runs of the skipped hour at once, and `leader once` treats them as a single run.
     """
-    cron, skipped = crontab.host.cron, crontab.host.skipped_minutes
+    cron, skipped = crontab.host.cron, crontab.host.skipped_minutes  # empty in a zone without summer time
     # Cron catches up only on fixed times, such as `0,30 2 * * *`, and not under CRON_TZ.
     is_fixed_time = not any(field.startswith(("*", "@")) for field in line.entry.line.split()[:2])
     is_caught_up = cron.catches_up_summer_time and is_fixed_time and not line.entry.zone_name(cron)
     if not (skipped and is_caught_up and line.once_jobs and line.entry.schedule):
         return
+    # These are minutes of the day. The end counts too: when 02:00 becomes 03:00, the run of 02:30 starts
+    # together with that of 03:00.
     count = sum(skipped.start <= minute <= skipped.stop for minute in line.entry.schedule.minutes)
     if count > 1:
         summary = f"cron starts {count} runs of this job together if it is due when summer time begins"

@@ -1,4 +1,7 @@
-"""Rules for crontab variables that are mistyped, misplaced or ignored."""
+"""Rules for crontab variables that are mistyped, misplaced or ignored.
+
+`rule.py` explains the terms, such as `line.job`, `script.calls` and `edits`.
+"""
 
 import re
 from collections.abc import Iterator
@@ -60,9 +63,11 @@ MIN_SIMILARITY = 0.85
 def check_socket(crontab: ParsedCrontab) -> Findings:
     """Report the first line that will not find the running agent's socket. One setting repairs them all."""
     socket, supports_variables = crontab.host.socket, crontab.host.cron.supports_variables
+    # `socket` is empty unless exactly one agent runs. BusyBox's cron does not pass crontab variables on.
     for line in crontab.lines if socket else ():
         client_socket = choose_client_socket(line.entry.settings if supports_variables else {})
         uses_agent = line.calls or line.shell == ONCE_SHELL
+        # A line that chooses its own socket, as with `--socket PATH`, may mean another agent.
         if not uses_agent or client_socket == socket or SELECTS_SOCKET.search(line.entry.line):
             continue
         summary = f"the agent listens at {socket}, but cron jobs connect to {client_socket}"
@@ -79,6 +84,7 @@ def check_variables(crontab: ParsedCrontab, setting: CrontabVariable) -> Finding
     """Report variables that cron ignores or misreads."""
     cron = crontab.host.cron
     if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
+        # `PATH=/opt/bin:$PATH` can be corrected with the usual directories. `PATH=$HOME/bin` cannot.
         path = setting.value.replace("${PATH}", USUAL_PATH).replace("$PATH", USUAL_PATH)
         impact = "cron expands no variables there, so those directories are not searched"
         remedy = "list the directories in full" if "$" in path else ""
@@ -94,6 +100,7 @@ def check_variables(crontab: ParsedCrontab, setting: CrontabVariable) -> Finding
 def check_tz_variable(crontab: ParsedCrontab) -> Findings:
     """Report a `TZ=` above jobs that no `CRON_TZ` schedules. It is a note, since the commands may need it."""
     cron = crontab.host.cron
+    # Some crons, such as systemd-cron, may treat TZ like CRON_TZ. There is then nothing to report.
     entries = (line.entry for line in crontab.checked_lines if cron.schedules_ignore_tz)
     # The values of TZ that apply to a scheduled line without CRON_TZ.
     zones = {entry.settings.get("TZ") for entry in entries if entry.schedule and not entry.zone_name(cron)}
@@ -113,38 +120,45 @@ def check_assignments_without_shell(crontab: ParsedCrontab, line: CrontabLine) -
     In `LEADER_MAX_RUN=1h leader is-leader && job`, it is surely meant for the guard, so it is critical. Any
     other, as in `leader is-leader && LEADER_MAX_RUN=1h job.sh`, may be meant for a script.
     """
+    # leader-once reads the settings if it is the line's shell (`line.job`), or if the line calls it itself.
     if line.script is None or line.job or ONCE_SHELL in line.entry.line:
         return
-    own = line.assignments if _is_plain(line) else {}
+    # `line.assignments` has only the variables that are set before the line's first command.
+    for_guard = line.assignments if _has_only_is_leader(line) else {}
     for name in dict.fromkeys(found.name for found in _assignments(line.script)):
-        is_setting = name in JOB_SETTING_OPTIONS or (name == "LEADER_ELECTION" and name in own)
-        if is_setting and not _obeys(crontab, line, name, own.get(name)):
-            yield _ignored_setting(CRITICAL if name in own else WARNING, line.number, name)
+        # LEADER_ELECTION counts only before the guard. Other programs read it too, as the library does in a
+        # job.
+        is_setting = name in JOB_SETTING_OPTIONS or (name == "LEADER_ELECTION" and name in for_guard)
+        if is_setting and not _obeys_setting(crontab, line, name, for_guard.get(name)):
+            yield _ignored_setting(CRITICAL if name in for_guard else WARNING, line.number, name)
 
 
 @rule(Scope.FILE)
 def check_settings_without_shell(crontab: ParsedCrontab) -> Findings:
     """Report a line such as `LEADER_MAX_RUN=1h` in a file that has guards, but never uses leader-once."""
+    # `leader cron` runs every line under leader-once (`line.job`), although the file does not mention it.
     uses_once_shell = ONCE_SHELL in crontab.text or any(line.job for line in crontab.lines)
     for setting in crontab.crontab.settings if crontab.calling and not uses_once_shell else ():
-        obeyed = (_obeys(crontab, line, setting.name, setting.value) for line in crontab.calling)
+        obeyed = (_obeys_setting(crontab, line, setting.name, setting.value) for line in crontab.calling)
         if setting.name in JOB_SETTING_OPTIONS and not any(obeyed):
             yield _ignored_setting(WARNING, setting.number, setting.name)
 
 
-def _obeys(crontab: ParsedCrontab, line: CrontabLine, name: str, value: str | None) -> bool:
+def _obeys_setting(crontab: ParsedCrontab, line: CrontabLine, name: str, value: str | None) -> bool:
     """Return whether an `is-leader` line does what a setting says. `value` is None if its guard lacks it.
 
     A line that claims its runs skips overlapping ones, so it obeys `LEADER_OVERLAP=skip`. An empty value and
-    `LEADER_OVERLAP=allow` ask for nothing.
+    `LEADER_OVERLAP=allow` ask for nothing. LEADER_ALERT_AFTER works in every `is-leader` line.
     """
-    if not _is_plain(line) or line.script is None:
+    if not _has_only_is_leader(line) or line.script is None:
         return False
     _, call = line.calls[0]
     match name, value:
         case "LEADER_OVERLAP", "skip":
+            # The call claims its run unless there is a reason why it only asks who leads, such as a loop.
             return find_ask_reason(line.script, call, crontab.host.cron) is None
         case "LEADER_ELECTION", _:
+            # The call names the same election itself, or may do so: `leader is-leader $LEADER_ELECTION`.
             return "$" in call.election or call.election == (value or "default")
     return name == ALERT_AFTER.variable or value == "" or (name, value) == ("LEADER_OVERLAP", "allow")
 
@@ -185,6 +199,8 @@ def check_once_variables(crontab: ParsedCrontab) -> Findings:
 @rule(Scope.FILE)
 def check_inherited_parents(crontab: ParsedCrontab) -> Findings:
     """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone."""
+    # It affects only the lines below it that run under SHELL=leader-once (`line.job`). An empty value resets
+    # it, and `check_once_variables` reports a cron that does not pass variables on.
     last_number = max((line.number for line in crontab.lines if line.job), default=0)
     for setting in crontab.crontab.settings if crontab.host.cron.supports_variables else ():
         if setting.name == "LEADER_NEEDS" and setting.value and setting.number < last_number:
@@ -218,7 +234,8 @@ def check_variable_position(_crontab: ParsedCrontab, line: CrontabLine) -> Findi
     `cd /srv && LEADER_JOB=x job` becomes `LEADER_JOB=x; cd /srv && job`. If an assignment cannot simply be
     moved, as after `export`, the remedy only says how the line must start.
     """
-    if not (line.script and (line.job or _is_plain(line))):
+    # Only SHELL=leader-once (`line.job`) and `is-leader` take their settings from the start of the line.
+    if not (line.script and (line.job or _has_only_is_leader(line))):
         return
     misplaced = [found for found in _assignments(line.script) if _is_ignored(line, found)]
     if not misplaced:
@@ -227,7 +244,9 @@ def check_variable_position(_crontab: ParsedCrontab, line: CrontabLine) -> Findi
     summary = f"{', '.join(names)} {'comes' if len(names) == 1 else 'come'} after the line's first command"
     severity, guard = WARNING, ONCE_SHELL if line.job else "is-leader"
     impact = f"{guard} reads only variables set before it, and env and export are commands too"
-    if names == ["LEADER_JOB"] and not line.job:  # it is only the short name
+    # An `is-leader` line still works then. But its job keeps a name that is generated from the line's text,
+    # and so changes with each edit.
+    if names == ["LEADER_JOB"] and not line.job:
         severity, impact = INFO, "each edit starts a new history; this fix does too, and ends a disable"
     settings = "".join(dict.fromkeys(f"{found.word.raw}; " for found in misplaced))
     removals = [found.removal for found in misplaced if found.removal]
@@ -238,7 +257,7 @@ def check_variable_position(_crontab: ParsedCrontab, line: CrontabLine) -> Findi
     yield DoctorFinding(severity, SETTING_IGNORED, summary, impact, remedy, edits)
 
 
-def _is_plain(line: CrontabLine) -> bool:
+def _has_only_is_leader(line: CrontabLine) -> bool:
     """Return whether `is-leader` is a line's only guard."""
     return not line.job and {call.name for _, call in line.calls} == {"is-leader"}
 
@@ -246,7 +265,7 @@ def _is_plain(line: CrontabLine) -> bool:
 @rule(Scope.GUARDED)
 def check_plain_alert_threshold(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report an invalid `LEADER_ALERT_AFTER` of an `is-leader` line. Its guard does not refuse it."""
-    if _is_plain(line) and not isinstance(error := read_alert_after(line, crontab.host.cron), int):
+    if _has_only_is_leader(line) and not isinstance(error := read_alert_after(line, crontab.host.cron), int):
         impact = "every failure raises an alert"
         yield DoctorFinding(WARNING, SETTING_IGNORED, str(error), impact, "correct the number")
 
@@ -270,14 +289,18 @@ def _assignments(root: ParsedShellLine) -> Iterator[_Assignment]:
     """Yield the assignments in a line and its nested scripts, including those after `env` or `export`."""
     has_command = False
     for script, command in all_commands(root):
-        program, is_prefix = command_name(command), True
-        # Without its assignments, `export` would print the whole environment.
+        program, is_prefix = command_name(command), True  # `is_prefix` is true until the program's word
+        # Without its assignments, `export` would print the whole environment. And one in a nested script is
+        # written for that script's quotes.
         is_movable = script is root and program not in EXPORTING_COMMANDS
         for word in command.words:
-            # A quoted script, as in `nice sh -c 'A=1 job'`, also looks like an assignment once unquoted.
+            # `raw` has the word's quotes, and `text` does not. The shell accepts only an unquoted name, but
+            # `env "A=1"` works too. The nested script in `nice sh -c 'A=1 job'` must not count as one.
             if not ASSIGNMENT.match(word.raw if is_prefix or id(command) in script.nested else word.text):
                 has_command, is_prefix = True, False
             elif is_prefix or program in WRAPPERS | EXPORTING_COMMANDS:  # not the argument in `make A=1`
+                # The removal takes the word and one space. Deleting the last word of `A=1; job` would leave a
+                # stray `;`. A quoted "A=1" would be no assignment at the start of the line.
                 is_followed = word is not command.words[-1] and script.text.text[word.end].isspace()
                 can_remove = is_movable and is_followed and ASSIGNMENT.match(word.raw)
                 removal = script.text.replace_range(word.start, word.end + 1, "") if can_remove else None
@@ -299,7 +322,11 @@ def _is_ignored(line: CrontabLine, assignment: _Assignment) -> bool:
 
 @rule(Scope.GUARDED)
 def check_spaced_assignments(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report `LEADER_JOB = x job`. cron allows such spaces in a line of its own, but the shell does not."""
+    """Report `LEADER_JOB = x job`. cron allows such spaces in a line of its own, but the shell does not.
+
+    The shell then takes a setting's name for the command's program. That tells the mistake from an argument,
+    as in `echo LEADER_JOB = x`.
+    """
     if line.script is None:
         return
     edits = tuple(
@@ -329,6 +356,6 @@ def check_variable_names(crontab: ParsedCrontab) -> Findings:
         if similar or name.startswith("LEADER_"):  # LEADR_JOB and LEADER_FOO, but not MAILTO
             summary, impact = f"{name} is not a setting of leader", "it is ignored"
             remedy = f"write {similar[0]}" if similar else f"use one of {', '.join(CRONTAB_VARIABLES)}"
-            if name in AGENT_VARIABLES:
+            if name in AGENT_VARIABLES:  # spelled correctly, but only the agent reads it
                 summary, remedy = f"{name} is not a crontab setting", "set it in the agent's environment"
             yield DoctorFinding(WARNING, "crontab-setting-unknown", summary, impact, remedy, number=number)
