@@ -114,9 +114,9 @@ class LiveDialog(ModalScreen[None]):
         """Draw at once when the dialog opens, or is uncovered."""
         self.draw()
 
-    def hints(self) -> list[str]:
+    def hints(self) -> list[key_hints.KeyHint]:
         """Return the key hints."""
-        return ["escape back"]
+        return [("escape", "back")]
 
     def draw(self) -> None:
         """Refresh the footer."""

@@ -201,14 +201,14 @@ class MainView(Vertical):
         """List the keys that work in this pane and on the row under the cursor, after any filter."""
         job, election = self.selected_job(), self.selected_election(data.view)
         hints = [
-            *("? help", "q quit"),
-            *([] if self.pane == OVERVIEW else ["escape back"]),
-            *(["enter open"] if job or self.rows_pane == ELECTIONS else []),
+            *(("?", "help"), ("q", "quit")),
+            *([] if self.pane == OVERVIEW else [("escape", "back")]),
+            *([("enter", "open")] if job or self.rows_pane == ELECTIONS else []),
             *key_hints.for_job(data, job),
-            *(["d step down"] if election and election.role is ElectionRole.HOLDER else []),
-            "u resume node" if data.view.pause else "p pause node",
-            "/ filter",
-            "1-5 enlarge" if self.pane == OVERVIEW else "s sort",
+            *([("d", "step down")] if election and election.role is ElectionRole.HOLDER else []),
+            ("u", "resume node") if data.view.pause else ("p", "pause node"),
+            ("/", "filter"),
+            ("1-5", "enlarge") if self.pane == OVERVIEW else ("s", "sort"),
         ]
         query = printable(self.order.query)
         line = Text.assemble((query and f"/{query}  ", "bold yellow"))

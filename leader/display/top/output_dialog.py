@@ -11,6 +11,7 @@ from textual.widgets import Log, Static
 from leader.display.table import StyledText
 from leader.display.terminal import to_text
 from leader.display.top.dialogs import LiveDialog
+from leader.display.top.key_hints import KeyHint
 from leader.display.top.lines import wrap
 from leader.display.top.widgets import update_if_changed
 
@@ -42,9 +43,9 @@ class OutputDialog(LiveDialog):
         """Read the output until the dialog closes. Scrolling needs the size, so the layout comes first."""
         self.call_after_refresh(self.run_worker, self._read)
 
-    def hints(self) -> list[str]:
+    def hints(self) -> list[KeyHint]:
         """Return the key hints."""
-        return ["escape back", "arrows scroll", "end follow"]
+        return [("escape", "back"), ("arrows", "scroll"), ("end", "follow")]
 
     def draw(self) -> None:
         """Refresh the heading."""
