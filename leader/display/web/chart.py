@@ -42,6 +42,7 @@ def duration_chart(job: JobStatusPresenter, attempts: Mapping[str, int]) -> Html
     if not durations:
         return Html()
     labels = [list(_labels(run, attempts.get(run.id, 1))) for run in runs]
+    # The longest run sets the scale. It is at least 1 ms, since the heights are divided by it.
     bars = (_bar(job, run, index, max(1, *durations), labels[index]) for index, run in enumerate(runs))
     chart = element(
         "svg",

@@ -62,12 +62,17 @@ def _node_section(view: ClusterStatusView) -> Iterator[Html]:
 def _safeguard_section(
     report: SafeguardReport, names: ShortNames, *, explain_unknown: bool
 ) -> Iterator[Html]:
-    """Render a table of the safeguards whose state needs a reason, and name the others."""
-    named = (SafeguardState.ON,) if explain_unknown else (SafeguardState.UNKNOWN, SafeguardState.ON)
-    others = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in named)
-    table_data = safeguard_table(replace(report, safeguards=others), names)
+    """Render a table of the safeguards whose state needs a reason, and name the others.
+
+    Those that are on need no reason, and share a line: "on: A, B". So do the unknown ones, unless
+    `explain_unknown` is set.
+    """
+    only_named = (SafeguardState.ON,) if explain_unknown else (SafeguardState.UNKNOWN, SafeguardState.ON)
+    explained = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in only_named)
+    table_data = safeguard_table(replace(report, safeguards=explained), names)
+    # A table without rows renders as nothing, but the lines below still need the heading.
     yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
-    for state in named:
+    for state in only_named:
         if titles := [safeguard.title for safeguard in report.with_state(state)]:
             label = element("span", state, class_="green" if state is SafeguardState.ON else "dim")
             yield element("p", label, f": {', '.join(titles)}")

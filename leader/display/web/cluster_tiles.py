@@ -42,6 +42,7 @@ def _badges(items: Iterable[StyledText], rest: str) -> Html:
 
 
 def _leader_tile(view: ClusterStatusView, history: LeadershipHistoryView) -> Html:
+    """Render "web1 leads for 3h" or, with named elections, a line per leader: "web1 for mail"."""
     short_names = ShortNames.of(view)
     if view.elections and has_only_default(view.elections):
         election = view.elections[0]
@@ -49,6 +50,7 @@ def _leader_tile(view: ClusterStatusView, history: LeadershipHistoryView) -> Htm
         remark = "" if duration_ms is None else f"leads for {short_duration(duration_ms)}"
         return _tile("Leader", _line(leader_cell(election, short_names), remark))
     led: dict[StyledText, list[str]] = {}
+    # Elections without a leader come first, so that the limit below never hides them.
     for election in sorted(view.elections, key=lambda each: bool(each.leader)):
         led.setdefault(leader_cell(election, short_names), []).append(election.election)
     lines = [_line(leader, f"for {list_names(names)}") for leader, names in led.items()]
@@ -65,9 +67,8 @@ def _node_tile(view: ClusterStatusView) -> Html:
     ready = total - sum(node.has_fault for node in nodes)
     shown = most_relevant(nodes, MAX_BADGES)
     badges = _badges(map(_node_badge, shown), count_hidden_nodes(view, nodes, shown).text)
-    return _tile(
-        "Nodes", _line(cell(f"{ready} of {total}", "" if ready == total else "yellow"), "ready"), badges
-    )
+    count = cell(f"{ready} of {total}", "" if ready == total else "yellow")
+    return _tile("Nodes", _line(count, "ready"), badges)
 
 
 def _node_badge(node: NodePresenter) -> StyledText:

@@ -18,7 +18,7 @@ from leader.model.run_log import RunListing
 def job_page(data: ScreenData, query: WebPageQuery) -> Iterator[Html]:
     """Render the job that the query names, once for each election that has it."""
     yield element("nav", element("a", "← All jobs and problems", href=WebPageQuery(every=query.every).url))
-    if not data.jobs.jobs:
+    if not data.jobs.jobs:  # for this page, the report has only the jobs of that name
         # The name may be one that several jobs would share, such as `python`.
         search = element("a", "Search for it", href=WebPageQuery(search=query.job, every=query.every).url)
         yield element("p", f"This node knows no job “{printable(query.job)}”. ", search)
@@ -39,8 +39,9 @@ def job_page(data: ScreenData, query: WebPageQuery) -> Iterator[Html]:
         days = displayed_days(data.trends, status.election)
         charts = duration_chart(job, data.run_notes.attempts), trend_chart(days, job.now_ms)
         yield element("div", *(element("section", chart) for chart in charts if chart), class_="charts")
+        # `data.runs` is None if the run log cannot be read. The status still has the recent runs.
         runs = runs_of_job(status, data.run_notes, data.runs.runs if data.runs else ())
         listing = RunListing(data.view.node, job.now_ms, tuple(runs))
         yield table_section("Runs", logged_run_table(listing, data.annotations, data.names), "runs")
-        if not job.is_untracked:
+        if not job.is_untracked:  # otherwise no run is recorded, so the list cannot lack any
             yield element("p", job_listing_note(job.displayed_name, data.runs), class_="dim")

@@ -91,8 +91,10 @@ def _with_links(problem: Problem, text: str, data: ScreenData, query: WebPageQue
 
 def _affected_jobs(problem: Problem, data: ScreenData) -> Sequence[str]:
     """Return the jobs that a problem names, or else those at its crontab line."""
-    if problem.job or problem.jobs or not problem.location:
-        return [problem.job] if problem.job else problem.jobs
+    if problem.job:
+        return [problem.job]
+    if problem.jobs or not problem.location:  # a problem of a node or a server has neither
+        return problem.jobs
     lines = ((job.job, f"{line.file}:{line.number}") for job in data.jobs.jobs for line in job.lines)
     return [job for job, location in lines if location == problem.location]
 

@@ -25,6 +25,8 @@ def trend_chart(days: Sequence[JobDayView], now_ms: int) -> Html:
         return Html()
     first_ms = (now_ms // DAY_MS - TREND_DAYS + 1) * DAY_MS
     longest_ms = max(day.max_ms or 0 for day in days)
+    # A day has no durations if all its runs failed or were missed. If no day has any, the scale is 1 ms,
+    # so that `_bar` can divide by it, and has no label.
     scale_ms = max(1, min(longest_ms, MAX_SCALE_FACTOR * max(day.mean_ms or 0 for day in days)))
     scale_label = short_duration(scale_ms) + (" or more" if longest_ms > scale_ms else "")
     chart = element(
@@ -44,16 +46,23 @@ def trend_chart(days: Sequence[JobDayView], now_ms: int) -> Html:
 
 
 def _bar(day: JobDayView, index: int, scale_ms: int) -> Html:
-    """Draw one day, with a tooltip that has its numbers. A day without a duration has no bar."""
+    """Draw one day: a faint bar for the max duration, a solid one for the mean, and a tooltip with numbers.
+
+    Failed and missed runs have a mark below the bar, and do not count for the durations. So a day with only
+    such runs has no bar.
+    """
     middle = (index + 0.5) * SLOT_PERCENT
     tooltip = f"{utc_date(day.start_ms)}: {describe_counts([day])}"
     parts = []
     if day.mean_ms is not None and day.max_ms is not None:
         tooltip += f", mean {short_duration(day.mean_ms)}, max {short_duration(day.max_ms)}"
         left, width = f"{middle - BAR_PERCENT / 2:g}%", f"{BAR_PERCENT:g}%"
+        # Green means success. An "ended" run is one of an `is-leader` line: it is over, but its exit code
+        # is unknown. All charts show such runs in blue.
         colour = "blue" if day.ended else "green"
         for duration_ms, style in ((day.max_ms, f"{colour} max"), (day.mean_ms, colour)):
-            height = max(MIN_BAR_PX, round(MAX_BAR_PX * min(1, duration_ms / scale_ms)))
+            share = min(1, duration_ms / scale_ms)  # a max beyond the scale is cut off
+            height = max(MIN_BAR_PX, round(MAX_BAR_PX * share))
             top = BASELINE_PX - height
             parts.append(element("rect", x=left, y=top, width=width, height=height, class_=style))
     marks = [FAILURE_MARK] if day.failed else []
