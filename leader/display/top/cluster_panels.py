@@ -39,13 +39,15 @@ def _node_panel(view: ClusterStatusView, width: int, layout: Layout) -> list[Scr
     """Draw the most relevant nodes, each with its name, its state and, if they fit, a reason or details."""
     nodes, names = describe_nodes(view), ShortNames.of(view)
     shown, inner_width = most_relevant(nodes, layout.cluster_lines), width - FRAME_COLUMNS
+    # A name gets the room that the longest usual rest of a line leaves.
     longest = "  leads 50  load 0.40  memory 62%  this node" if layout.has_details else "  leads  this node"
     name_width = max(MIN_NAME_WIDTH, inner_width - len(longest))
     rows: list[ScreenLine] = []
     for node in shown:
         name = node.name_cell()._replace(text=names.node(node.name, name_width))
         rows.append((name, *_node_cells(node, has_details=layout.has_details)))
-    # The state matters most. A reason is worth cutting only if a few words remain; pane 2 has it in full.
+    # A row is (name, state, reason or details), and one that is too wide loses its third cell. A reason is
+    # cut instead if a few words remain. The enlarged pane has it in full.
     for index, (node, line) in enumerate(zip(shown, grid(rows), strict=True)):
         room_after_state = inner_width - line_width(line) + line_width(rows[index][2:])
         keeps_cut_reason = node.reason and room_after_state >= MIN_REASON_WIDTH
@@ -76,7 +78,9 @@ def _server_panel(view: ClusterStatusView, width: int, layout: Layout) -> list[S
     """Draw the first servers, each with its fault, or else with its vote and its latency."""
     servers = sorted(describe_server_states(view), key=lambda each: not each.fault)
     shown, names = servers[: layout.cluster_lines], ShortNames.of(view)
-    inner_width, voters = width - FRAME_COLUMNS, [voting_servers(view, each) for each in view.elections]
+    inner_width = width - FRAME_COLUMNS
+    voters = [voting_servers(view, each) for each in view.elections]  # those for each election's leader
+    # A name takes at most two fifths of the line, which leaves the rest to the vote and the latency.
     short_names = [names.server(each.server.name, inner_width * 2 // 5) for each in shown]
     vote_width = inner_width - max(map(len, short_names), default=0) - len(GAP)
     rows: list[ScreenLine] = []
@@ -102,9 +106,8 @@ def _server_frame(view: ClusterStatusView, servers: Sequence[ServerPresenter], s
     footer = StyledText(f"{len(hidden)} more, all fine" if hidden else "", "dim")
     if count := sum(bool(each.fault) for each in hidden):
         footer = StyledText(f"{len(hidden)} more, {count} with a problem", "yellow")
-    return Frame(
-        "3", "Redis servers", StyledText(text, f"bold {colour}" if colour else "dim"), footer, colour
-    )
+    note = StyledText(text, f"bold {colour}" if colour else "dim")
+    return Frame("3", "Redis servers", note, footer, colour)
 
 
 def _vote(view: ClusterStatusView, count: int, width: int) -> StyledText:

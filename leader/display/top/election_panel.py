@@ -67,8 +67,10 @@ def _election_lines(
     If there are several, each line begins with its election's name, and their columns are aligned.
     """
     view, has_names = data.view, len(data.view.elections) > 1
+    # With several elections, the election's name and the leader's share what the rest of the line leaves.
     name_width = max(MIN_NAME_WIDTH, (width - FIXED_WIDTH) // 2) if has_names else width // 3
     names = [shorten_name(each.election, name_width) + ": " if has_names else "" for each in elections]
+    # Without a leader, "nobody" or "unknown" takes the place of its name.
     leaders = [ShortNames.of(view).node(it.leader, name_width) or leader_cell(it).text for it in elections]
     left_width = max(map(cell_len, names), default=0)
     state_end = left_width + max(map(cell_len, leaders), default=0) + STATE_WIDTH
@@ -116,6 +118,7 @@ def timeline(data: DashboardData, election: ElectionView, width: int) -> ScreenL
     periods = leadership_periods(view, election, data.history.leaderships, now_ms)
     if not periods:
         return (StyledText("no leadership is known yet", "dim"),)
+    # The axis is at least 1 ms long, since `column` divides by its length.
     start_ms = min(now_ms - 1, max(now_ms - TIMELINE_MS, min(period.since_ms for period in periods)))
     start, end = StyledText(local_time(start_ms, "%H:%M "), "dim"), StyledText(" now", "dim")
     length = width - line_width((start, end))
@@ -123,13 +126,15 @@ def timeline(data: DashboardData, election: ElectionView, width: int) -> ScreenL
     def column(at_ms: int) -> int:
         return max(0, min(length, (at_ms - start_ms) * length // (now_ms - start_ms)))
 
-    cells, names = [("?", "dim")] * length, ShortNames.of(view, (period.node for period in periods))
+    names = ShortNames.of(view, (period.node for period in periods))
+    cells = [("?", "dim")] * length  # a character and a style for each column
     for period in periods:
         if period.until_ms >= start_ms:  # otherwise it ended more than an hour ago
             left = min(length - 1, column(period.since_ms))
             size = max(1, column(period.until_ms) - left)
             is_current = period.until_ms == now_ms and period.node == election.leader
             text = _period_text(period, size, names, has_start=period.since_ms >= start_ms)
+            # The present leader is green, former ones are blue, and what is not known for sure is dim.
             style = {PeriodKind.LED: "green" if is_current else "blue", PeriodKind.NOBODY: "red"}
             cells[left : left + size] = [(char, style.get(period.kind, "dim")) for char in text]
     runs = groupby(cells, itemgetter(1))  # adjacent cells of one style

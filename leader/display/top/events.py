@@ -105,6 +105,7 @@ def leader_events(
             order_ms = latest_ms if order_ms is None else min(latest_ms, order_ms - 1)
             elections[order_ms, change].append(election)
     for (position_ms, change), affected in elections.items():
+        # For example, "web2 took over mail" or "web2 took over 3 elections".
         suffix = f"{len(affected)} elections" if affected[1:] else shorten_name(affected[0], MAX_NAME_WIDTH)
         text = f"{change.subject}{f' {suffix}' * has_election_names}{change.details}"
         sentence = cell(text, "yellow" if change.is_fault else "")
@@ -122,7 +123,7 @@ def _leader_changes(entries: Sequence[LeadershipPeriodView], names: ShortNames) 
         yield _end(entries[0], parse_utc(entries[0].ended), names)
     for entry, previous in zip(entries, [*entries[1:], None], strict=True):
         began_ms, node = parse_utc(entry.began), names.node(entry.node, MAX_NAME_WIDTH)
-        if previous is None:
+        if previous is None:  # the oldest known leadership
             yield _LeaderChange(began_ms, False, f"{node} began to lead")
         elif _is_hand_over(previous, entry):
             details = f" from {names.node(previous.node, MAX_NAME_WIDTH)}: {_describe_cause(previous, names)}"
@@ -174,7 +175,7 @@ def availability_events(
         noun, shorten = ("Redis server", names.server) if kind in SERVER_KINDS else ("node", names.node)
         verb, style = CHANGE_WORDS[kind]
         listed = list_names(sorted(shorten(change.name, MAX_NAME_WIDTH) for change in group))
-        text = f"{len(group)} {noun}s {verb}: {listed}" if group[1:] else f"{noun} {listed} {verb}"
+        text = f"{len(group)} {noun}s {verb}: {listed}" if len(group) > 1 else f"{noun} {listed} {verb}"
         # Servers that run on nodes are named after those, as in "the Redis server on web1".
         if kind in SERVER_KINDS and all(change.name in server_nodes for change in group):
             title = ServerHosts(server_nodes).title(*sorted(change.name for change in group))
@@ -202,7 +203,7 @@ def job_events(jobs: Iterable[JobView], job_names: Mapping[str, str], names: Sho
 
     For example, the runs done, failed, failed, done give two events: the first failure, and the recovery.
     A run that is still active, or whose wait was cancelled, has no result and changes nothing. An `ended`
-    run has an unknown exit code, so the job only "ran again".
+    run, of an `is-leader` line, has an unknown exit code, so the job only "ran again".
     """
     for job in jobs:
         was_ok = True
@@ -210,7 +211,8 @@ def job_events(jobs: Iterable[JobView], job_names: Mapping[str, str], names: Sho
             is_ok = run.state in ("done", "ended")
             is_cancelled = run.state == "stopped" and run.code == CANCELLED_WAIT_CODE
             if run.state != "running" and not is_cancelled and is_ok is not was_ok:
-                was_ok, code = is_ok, f", exit {run.code}" if run.code else ""
+                was_ok = is_ok
+                code = f", exit {run.code}" if run.code else ""
                 outcome = {"done": "recovered", "ended": "ran again"}.get(run.state, run.state)
                 text = f"job {job_names.get(job.job, job.job)} {outcome} on {names.node(run.node)}{code}"
                 sentence = cell(text + _election_note(job.election), "" if is_ok else "red")

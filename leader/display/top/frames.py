@@ -71,9 +71,10 @@ def grid(rows: Sequence[ScreenLine], right_aligned: Collection[int] = ()) -> lis
     """Align cells in columns. The last cell of a row may reach into the columns that the row lacks.
 
     For example, the long error of a server does not widen the column in which the others have their votes.
-    A column without any text takes no gap, and no line ends with padding.
+    `right_aligned` has the indexes of the columns that are padded on the left.
     """
     column_count = max(map(len, rows), default=0)
+    # Only these cells set the widths: all but the last one of a row that is shorter than the others.
     aligned = (row if len(row) == column_count else row[:-1] for row in rows)
     columns = zip_longest(*aligned, fillvalue=NO_TEXT)
     widths = [max(cell_len(cell.text) for cell in column) for column in columns]
@@ -82,10 +83,11 @@ def grid(rows: Sequence[ScreenLine], right_aligned: Collection[int] = ()) -> lis
         line: list[StyledText] = []
         for index, (cell, width) in enumerate(zip(row, widths, strict=False)):
             padding = " " * (width - cell_len(cell.text))
-            is_last = index == len(row) - 1
+            is_last = index == len(row) - 1  # then no padding or gap follows
             if index in right_aligned:
                 line += StyledText(padding), cell, StyledText("" if is_last else GAP)
             else:
-                line += cell, StyledText("" if is_last else padding + GAP * bool(width))
+                gap = GAP if width else ""  # a column without any text takes no room
+                line += cell, StyledText("" if is_last else padding + gap)
         lines.append(tuple(line))
     return lines

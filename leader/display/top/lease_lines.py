@@ -75,14 +75,14 @@ def lease_bar(agent: ClusterStatusView, view: ElectionView) -> StyledText:
 
 def describe_vacancy(data: DashboardData, view: ElectionView) -> StyledText:
     """Continue "nobody", as in "  for 4s; this node may take over in 2.0s", or say why it is unknown."""
-    if view.unknown:
+    if view.unknown:  # the reason why this node cannot tell who leads
         return StyledText(printable(f"  {view.unknown}"))
     details = []
     newest = next((entry for entry in data.history.leaderships if entry.election == view.election), None)
     if newest and newest.ended:  # the history may not have the end yet
         details.append(f"for {whole_duration(max(0, data.wall_ms - parse_utc(newest.ended)))}")
     may_lead = view.role is ElectionRole.CANDIDATE and not (data.view.pause or data.view.unfit)
-    if may_lead and view.takeover_in_ms is not None:
+    if may_lead and view.takeover_in_ms is not None:  # it is None if too few servers respond
         details.append(f"this node may take over in {short_duration(view.takeover_in_ms)}")
     elif view.reason:  # why this node does not take over
         details.append(ShortNames.of(data.view).render(view.reason))

@@ -78,13 +78,18 @@ class MainView(Vertical):
         yield from (self._node_table, self._notification, self.key_hints)
 
     @property
+    def _table_pane(self) -> int:
+        """The pane that has the same table in full size. For the overview's jobs, that is the pane Jobs."""
+        return JOBS if self.rows_pane == OVERVIEW else self.rows_pane
+
+    @property
     def order(self) -> RowOrder:
         """The filter and the sort order of the table. The overview shares them with the pane Jobs."""
-        return self._orders[self.rows_pane or JOBS]
+        return self._orders[self._table_pane]
 
     @order.setter
     def order(self, order: RowOrder) -> None:
-        self._orders[self.rows_pane or JOBS] = order
+        self._orders[self._table_pane] = order
 
     def selected_job(self) -> JobStatusPresenter | None:
         """Return the job under the cursor."""
@@ -103,12 +108,12 @@ class MainView(Vertical):
         update_if_changed(self._notification, Text(status_line, "bold"))
         self._notification.display = bool(status_line)
         data = state.data_at(now, wall_ms, "" if state.is_online else status_line)
-        if data is None:
+        if data is None:  # the agent has not responded yet
             return
-        layout = self._arrangement = self._arrangement.updated(
-            self.app.size, data.view, len(data.listed_jobs)
-        )
-        has_panels, dimmed = layout.has_panels and self.pane == OVERVIEW, not state.is_online
+        self._arrangement = self._arrangement.updated(self.app.size, data.view, len(data.listed_jobs))
+        layout = self._arrangement
+        has_panels = layout.has_panels and self.pane == OVERVIEW  # an enlarged pane takes their room
+        dimmed = not state.is_online
         self.rows_pane = ELECTIONS if self.pane == OVERVIEW and not data.listed_jobs else self.pane
         header = render_header(data, layout, has_panels=has_panels)
         rows = self._panel_rows(data, len(header) + ceil(len(status_line) / layout.width))
@@ -116,7 +121,7 @@ class MainView(Vertical):
         self._panels.show(self._upper_lines(data, rows) if has_panels else [], dimmed=dimmed)
         self._draw_tables(data)
         # The lower panels and the hints depend on the table's cursor.
-        self.shows_runs = bool(rows.job)
+        self.shows_runs = bool(rows.job)  # the height of the selected job's panel, or 0
         self._lower_panels.show(self._lower_lines(data, rows) if rows.job else [], dimmed=dimmed)
         self._draw_key_hints(data)
 
@@ -159,23 +164,30 @@ class MainView(Vertical):
         return self._event_lines.get(inputs, lambda: event_panel(events, started_ms, data.wall_ms, size))
 
     def _draw_tables(self, data: DashboardData) -> None:
-        """Draw the pane's table. An overview without jobs and without panels has the nodes below it."""
-        pane, order, jobs = PANES[self.rows_pane], self.order, data.listed_jobs.values()
+        """Draw the pane's table.
+
+        An overview without jobs lists the elections instead. If the terminal is also too small for the
+        panels, which would show the nodes, those get a second table.
+        """
+        pane, order = PANES[self.rows_pane], self.order
+        jobs = data.listed_jobs.values()
         if self.pane == EVENTS:  # the enlarged pane also has the events of the jobs and of the agent
             job_names = {job.status.job: job.displayed_name for job in jobs}
             data = replace(data, events=self._state.events.all_events(data.view, data.names, job_names))
         all_rows = pane.rows(data)
         rows = filter_and_sort(all_rows, order.query, order.column, reverse=order.is_reversed)
-        caption, dimmed = self._caption(data, len(rows), len(all_rows)), bool(data.offline_message)
-        frame = Frame(str(self.rows_pane or JOBS), pane.title, StyledText(caption, "dim"))
-        has_ended = self.rows_pane in (OVERVIEW, JOBS) and any(job.has_ended_runs for job in jobs)
-        self.table.note, self.table.caption = ENDED_NOTE if has_ended else "", caption
+        dimmed = bool(data.offline_message)
+        self.table.caption = self._caption(data, len(rows), len(all_rows))
+        # The result "ended", of a run whose exit code is unknown, needs a footnote.
+        shows_ended = self._table_pane == JOBS and any(job.has_ended_runs for job in jobs)
+        self.table.note = ENDED_NOTE if shows_ended else ""
+        frame = Frame(str(self._table_pane), pane.title, StyledText(self.table.caption, "dim"))
         self.table.frame = frame if self._arrangement.has_panels else None
         self.table.show(self._table_columns(data), rows, dimmed=dimmed)
 
-        has_nodes = self._node_table.display = (
-            self.rows_pane != self.pane and not self._arrangement.has_panels
-        )
+        is_overview_without_jobs = self.pane == OVERVIEW and not jobs
+        has_nodes = is_overview_without_jobs and not self._arrangement.has_panels
+        self._node_table.display = has_nodes
         # The elections leave the rest to the nodes, but each of their rows and the titles may wrap once.
         self.table.styles.max_height = 2 * (1 + len(rows)) if has_nodes else self._arrangement.height
         if has_nodes:
@@ -210,6 +222,7 @@ class MainView(Vertical):
             ("/", "filter"),
             ("1-5", "enlarge") if self.pane == OVERVIEW else ("s", "sort"),
         ]
+        # An active filter, such as "/backup", precedes the hints.
         query = printable(self.order.query)
         line = Text.assemble((query and f"/{query}  ", "bold yellow"))
         update_if_changed(self.key_hints, line + key_hints.render(hints, self._arrangement.width - len(line)))

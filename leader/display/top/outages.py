@@ -66,10 +66,13 @@ class OutageTracker:
     def _observe_servers(self, view: ClusterStatusView, now_ms: int) -> None:
         """Record each server's loss or return. `was_up` is None for a server that has not been seen yet."""
         for server in view.instances:
-            was_up, loss = self._is_server_up.get(server.name), _server_loss(server, view.lease_ms, now_ms)
+            was_up = self._is_server_up.get(server.name)
+            loss = _server_loss(server, view.lease_ms, now_ms)
+            # An agent that has just come back has not heard from any server yet, so this may be no real loss.
             if loss and now_ms < self._servers_unsure_until_ms:
                 continue
             # A server that is down at first sight gets an event only if it is known when that began.
+            # If it is not, the loss is dated `now_ms`.
             if loss and (was_up or (was_up is None and loss.at_ms < now_ms)):
                 self.changes.append(loss)
             elif not loss and was_up is False:
@@ -77,7 +80,10 @@ class OutageTracker:
             self._is_server_up[server.name] = loss is None
 
     def _observe_nodes(self, view: ClusterStatusView, now_ms: int, *, is_first: bool) -> None:
-        """Record the other nodes that have come back or joined, and then those that are gone."""
+        """Record the other nodes that have come back or joined, and then those that are gone.
+
+        Just after an outage, live nodes may look silent, so losses count only once this node is sure again.
+        """
         up = [node.name for node in view.nodes if node.name != view.node and node.seen_ms_ago < view.lease_ms]
         is_sure = now_ms >= self._nodes_unsure_until_ms
         for name in up:
@@ -96,13 +102,12 @@ class OutageTracker:
         The most specific kind wins: a node that is no longer listed has left, unless it is known as stopped.
         """
         losses = {name: (ChangeKind.NODE_LEFT, 0) for name, was_up in self._is_node_up.items() if was_up}
-        losses |= {
-            it.name: (ChangeKind.NODE_SILENT, it.seen_ms_ago) for it in view.nodes if it.name != view.node
-        }
+        others = (node for node in view.nodes if node.name != view.node)
+        losses |= {node.name: (ChangeKind.NODE_SILENT, node.seen_ms_ago) for node in others}
         losses |= {node.name: (ChangeKind.NODE_STOPPED, node.ms_ago) for node in view.stopped}
-        down = losses.keys() - up
+        down = losses.keys() - up  # so far, `losses` also has the nodes that are fine
         for name in sorted(down):
-            if self._is_node_up.get(name) is not False:
+            if self._is_node_up.get(name) is not False:  # it was up, or is seen for the first time
                 kind, ms_ago = losses[name]
                 self.changes.append(AvailabilityChange(now_ms - ms_ago, kind, name))
         return down
