@@ -65,12 +65,15 @@ def cluster_summary(
 
 
 def _vacancy_lines(verdict: Verdict) -> Iterator[StyledText]:
-    """Name the elections without a leader, unless the verdict does, and say why this node does not lead."""
+    """Name the elections without a leader, unless the verdict does, and say why this node does not lead.
+
+    For example, "nobody leads", followed by "this node does not lead: " and the first election's reason.
+    """
     view = verdict.view
     vacant = [entry for entry in view.elections if not entry.leader]
     if not vacant:
         return
-    # A lost majority has no problem of this kind, since the verdict folds it into its own.
+    # Without a majority, the verdict reports only that, and folds the problem NO_LEADER into it.
     if all(problem.kind != ProblemKind.NO_LEADER for problem in verdict.folded_problems):
         suffix = election_suffix(view.elections, *(entry.election for entry in vacant))
         is_unknown = any(entry.unknown for entry in vacant)
@@ -88,7 +91,7 @@ def _leader_lines(
     elections_by_leader: dict[str, list[ElectionView]] = {}
     for entry in view.elections:
         elections_by_leader.setdefault(entry.leader, []).append(entry)
-    vacant = elections_by_leader.pop("", [])
+    vacant = elections_by_leader.pop("", [])  # `_vacancy_lines` describes these
     if len(elections_by_leader) > MAX_LISTED_NAMES:
         count = len(view.elections) - len(vacant)
         yield cell(f"{len(elections_by_leader)} nodes lead {count} elections", "bold green")
@@ -97,7 +100,7 @@ def _leader_lines(
         leader = names.node(node) + THIS_NODE * (node == view.node)
         suffix = election_suffix(view.elections, *(entry.election for entry in led))
         durations_ms = [led_for_ms(entry, leaderships) for entry in led]
-        if None in durations_ms:
+        if None in durations_ms:  # this node does not know when one of the leaderships began
             yield cell(f"{leader} leads{suffix}", "bold green")
             continue
         # A node may have led its elections for different times. The shortest then stands for all.
@@ -109,11 +112,16 @@ def _leader_lines(
 def _tables(
     view: ClusterStatusView, nodes: Sequence[NodePresenter], servers: Sequence[ServerPresenter], width: int
 ) -> list[TableData]:
-    """Put nodes and servers side by side. On a terminal that is too narrow for that, each gets a table."""
+    """Put nodes and servers side by side. On a terminal that is too narrow for that, each gets a table.
+
+    NODE              STATE    REDIS SERVER  STATE     LATENCY
+    web1 (this node)  leads    web1          responds  0.4 ms
+    """
     names = ShortNames.of(view)
     node_states = [node.label() for node in nodes]
     server_states = [StyledText(each.fault or "responds", each.style) for each in servers]
     # Only the names can be shortened. The rest of each table is fixed, and both names share the `room`.
+    # Two gaps separate the tables. LATENCY is not counted, since it is dropped if it does not fit.
     node_rest = len(THIS_NODE + GAP) + _max_width(node_states)
     server_rest = len(GAP) + _max_width(server_states)
     room = width - node_rest - 2 * len(GAP) - server_rest
@@ -158,9 +166,8 @@ def _latency(server: ServerPresenter) -> StyledText:
 def _totals(view: ClusterStatusView, nodes: Sequence[NodePresenter]) -> StyledText:
     """Count the ready nodes and the responding servers. The manual's patch day waits for this line."""
     if view.tolerates < 0:
-        share = format_server_share(
-            sum(each.votes for each in view.instances), len(view.instances), "respond"
-        )
+        responding = sum(each.votes for each in view.instances)
+        share = format_server_share(responding, len(view.instances), "respond")
         return cell(f"{share}; this node needs {-view.tolerates} more")
     faulty = sum(node.has_fault for node in nodes)
     ready = len(running_nodes(nodes)) - faulty
@@ -177,9 +184,9 @@ def _reason_lines(verdict: Verdict, nodes: Sequence[NodePresenter]) -> list[Styl
         (name, STATES_BY_PROBLEM[problem.kind])
         for problem in verdict.problems
         if problem.kind in STATES_BY_PROBLEM
-        for name in (problem.node, *problem.nodes)
+        for name in (problem.node, *problem.nodes)  # a problem is about one node or about several
     }
-    if view.pause:  # this node knows more of its own pause than its entry has
+    if view.pause:  # this node's own pause, which has more details than it publishes to the others
         lines.append(ShortNames.of(view).cell(describe_pause(view.node, view.pause), "yellow"))
         explained.add((view.node, NodeState.PAUSED))
     unexplained = (node for node in nodes if node.reason and (node.name, node.state) not in explained)

@@ -22,11 +22,14 @@ def describe_misplaced_command(arguments: list[str], commands: Container[str]) -
 
 
 def _intended_arguments(arguments: list[str], commands: Container[str]) -> list[str]:
-    """Return the arguments that were probably meant, or none."""
+    """Return the arguments that were probably meant, or none.
+
+    `leader jobs [NAME]` shows jobs, and `leader job ACTION NAME` acts on one. Users mix up the two.
+    """
     actions = SUBCOMMANDS["job"]
     match arguments:
         case ["job", word, *_] if word in actions or word.startswith("-"):
-            pass  # the command exists, so its own error applies
+            pass  # `job logs` or `job --help`: the command exists, so its own error applies
         case ["jobs", action, *rest] if action in actions and _starts_with_name(rest):
             return ["job", action, *rest]  # `jobs logs backup`
         # `job list`, or `jobs show backup`. A lone `jobs status` asks for a job of that name.

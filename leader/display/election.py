@@ -67,7 +67,7 @@ def vote_table(view: ClusterStatusView, election: ElectionView) -> TableData:
 def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableData:
     """Build a table of the nodes in the order they would become leader, noting why any is ineligible."""
     name, names = election.election, ShortNames.of(view)
-    candidates = [node for node in view.nodes if name in node.priority]
+    candidates = [node for node in view.nodes if name in node.priority]  # the others do not take part
     candidates.sort(
         key=lambda node: rank_key(
             name, node.name, node.priority[name], ranks_last=name in node.cron_fault_elections
@@ -82,15 +82,17 @@ def candidate_table(view: ClusterStatusView, election: ElectionView) -> TableDat
         TableColumn("WHY NOT", is_note=True),
     )
     for rank, node in enumerate(candidates, 1):
-        leads, reason = node.name == election.leader, ineligibility_reason(view, election, node)
+        leads = node.name == election.leader
+        obstacle = "" if leads else ineligibility_reason(view, election, node)
+        # A node with a broken cron could still lead. The note then explains why it ranks last.
         cron_fault = node.reason if name in node.cron_fault_elections else ""
         table.add_row(
             cell(str(rank)),
             names.node_cell(node.name, "bold" if node.name == view.node else ""),
             cell(str(node.priority[name])),
             cell(format_age(node.seen_ms_ago)),
-            cell(*(("leads", "bold green") if leads else ("no", "yellow") if reason else ("yes", ""))),
-            names.cell(("" if leads else reason) or cron_fault),
+            cell(*(("leads", "bold green") if leads else ("no", "yellow") if obstacle else ("yes", ""))),
+            names.cell(obstacle or cron_fault),
         )
     return table
 
@@ -115,6 +117,7 @@ def transition_table(
             time_cell(leadership.began),
             cell(short_duration(leadership.lasted_ms)),
             cell(leadership.cause or ("not yet" if is_ongoing else "")),
+            # The time until the next leader took over. There is none yet if the gap is None.
             cell("" if leadership.gap_ms is None else f"for {short_duration(leadership.gap_ms)}"),
             piped_only_cell(str(leadership.term)),
             names.cell(leadership.describe_end()),

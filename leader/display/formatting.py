@@ -65,7 +65,10 @@ def election_suffix(elections: Iterable[ElectionView], *names: str) -> str:
 
 
 def describe_leaderless(elections: Iterable[ElectionView]) -> Iterator[str]:
-    """Yield one message for the elections without a leader and one for those whose leader is unknown."""
+    """Yield one message for the elections without a leader and one for those whose leader is unknown.
+
+    An election's `unknown` says why this node cannot tell who leads. The first such reason stands for all.
+    """
     leaderless = [election for election in elections if not election.leader]
     if vacant := [election.election for election in leaderless if not election.unknown]:
         yield f"nobody leads {list_names(vacant)}"

@@ -60,17 +60,18 @@ def _cut(text: str, max_chars: int) -> str:
 
 
 def _healthy_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Sequence[str]]:
-    """Yield the parts of ever shorter summaries. A reminder matters more than the leaders' names."""
+    """Yield the parts of ever shorter summaries. A reminder matters more than the leaders' names.
+
+    The leaders appear as "default: web1.example.com leads", then as "default: web1 leads", then as
+    "1 election with a leader", and then not at all. A terminal gets short names from the start, and no name
+    for the only election. The view's `verdict` is the agent's sentence about the Redis servers.
+    """
     view = verdict.view
     names_election = not (is_terminal and has_only_default(view.elections))
-    led = [
-        printable(f"{entry.election}: " if names_election else "")
-        + printable(
-            Sentence(t"this node leads" if entry.leader == view.node else t"{entry.leader:node} leads")
-        )
-        for entry in view.elections
-        if entry.leader
-    ]
+    led = []
+    for entry in (each for each in view.elections if each.leader):
+        leads = Sentence(t"this node leads" if entry.leader == view.node else t"{entry.leader:node} leads")
+        led.append(printable(f"{entry.election}: " if names_election else "") + printable(leads))
     more = [f"{len(led) - MAX_LISTED_NAMES} more elections"] if len(led) > MAX_LISTED_NAMES else []
     parts = [*led[:MAX_LISTED_NAMES], *more, printable(view.verdict), verdict.reminders]
     if not is_terminal:
@@ -92,7 +93,8 @@ def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
     messages = verdict_messages(verdict)
     texts = [each.terminal_text(view) if is_terminal else each.text for each in messages]
     advised = list(map(_with_advice, messages, texts, strict=True))
-    # A lost majority has the fault of each server as a detail. A single one matters more than the remedy.
+    # Only a lost majority has details: the fault of each server. If there is just one, it is the cause.
+    # It is then appended, and if the line gets too long, the advice is dropped to make room for it.
     if len(messages[0].details) == 1:
         with_cause = texts[0] + ": " + messages[0].details[0]
         yield [_with_advice(messages[0], with_cause), *advised[1:], reminders]
@@ -103,6 +105,7 @@ def _problem_summaries(verdict: Verdict, *, is_terminal: bool) -> Iterator[Seque
     texts, advised = list(map(shorten, texts)), list(map(shorten, advised))
     yield [*advised, reminders]
     yield [advised[0], *texts[1:], reminders]
+    # A message without a problem only counts others, as in "and 2 more". They are counted anew below.
     listed = [text for message, text in zip(messages, texts, strict=True) if message.problem]
     yield from _with_fewer_problems(verdict, listed, advised_worst=advised[0])
 
@@ -135,7 +138,7 @@ def _performance_data(agent: ClusterStatusView) -> list[str]:
     total = len(agent.instances)
     voting = sum(instance.votes for instance in agent.instances)
     trips = [instance.round_trip_ms for instance in agent.instances if instance.round_trip_ms is not None]
-    led = [election for election in agent.elections if election.remaining_ms]
+    led = [election for election in agent.elections if election.remaining_ms]  # this node holds their leases
     values = [
         f"instances={voting};{total}:;{agent.majority}:;0;{total}",
         f"leaderless={sum(not e.leader for e in agent.elections)};;0;0;{len(agent.elections)}",
@@ -143,9 +146,8 @@ def _performance_data(agent: ClusterStatusView) -> list[str]:
         f"nodes={len(agent.nodes)};;;0",
     ]
     if led:
-        values.append(
-            f"lease_remaining={min(e.remaining_ms for e in led) / 1000:.3f}s;;;0;{agent.lease_ms / 1000:g}"
-        )
+        remaining_s = min(election.remaining_ms for election in led) / 1000
+        values.append(f"lease_remaining={remaining_s:.3f}s;;;0;{agent.lease_ms / 1000:g}")
     if trips:
         values.append(f"round_trip={max(trips) / 1000:.6f}s;;;0")
     return values

@@ -59,6 +59,7 @@ def logged_run_table(
     """Build the table of runs. A pipe gets exact names, and must get no `commands`: they add a column."""
     annotations, node_names = annotations or AnnotationReport(), node_names or ShortNames()
     waiting_for = {run_id: job for each in annotations.waits for run_id, job in each.waiting_for.items()}
+    # JOB and COMMAND go after the first two columns, RUN and STARTED, in the titles and in each row.
     job_columns = [TableColumn("JOB", min_width=20), *([command_column(rank=4)] if commands else [])]
     table = TableData(*LOGGED_RUN_COLUMNS[:2], *job_columns, *LOGGED_RUN_COLUMNS[2:])
     for run in listing.runs:
@@ -71,18 +72,17 @@ def logged_run_table(
 
 def run_row(run: ListedRun, now_ms: int, waiting_for: Mapping[str, str], node_names: ShortNames) -> TableRow:
     """Return the cells of `LOGGED_RUN_COLUMNS`. A plus sign marks the elapsed time of an active run."""
-    late_ms, elapsed = run.started_ms - run.tick_ms, short_duration(max(0, now_ms - run.started_ms))
-    is_running = run.state == RunState.RUNNING
+    late_ms = run.started_ms - run.tick_ms  # the tick is the time at which the run was due
+    elapsed = short_duration(max(0, now_ms - run.started_ms))
+    running_for = StyledText(f"{elapsed}+", piped_text=elapsed)
     run_id, brief_time = cell(short_run_id(run.id)), brief_local_time(run.started_ms, now_ms)
     return (
         # Each job numbers its skips from 1, and they have no output to ask for.
         StyledText(EMPTY_VALUE, piped_text=run_id.text) if run.state in SKIPPED_STATES else run_id,
         StyledText(local_time(run.started_ms), piped_text=utc_iso(run.started_ms), narrow_text=brief_time),
         state_cell(run, waiting_for),
-        node_cell(node_names, "" if run.state == RunState.MISSED else run.node),
-        StyledText(f"{elapsed}+", piped_text=elapsed)
-        if is_running
-        else cell(short_duration(run.duration_ms)),
+        node_cell(node_names, "" if run.state == RunState.MISSED else run.node),  # no node has started it
+        running_for if run.state == RunState.RUNNING else cell(short_duration(run.duration_ms)),
         cell("" if run.code is None else str(run.code)),
         cell(str(run.attempts) if run.attempts > 1 else ""),
         cell("yes" if run.manual else ""),
@@ -143,7 +143,7 @@ def listing_notes(listing: RunListing, *, may_predate_log: bool = False) -> Iter
     history, so a run from before the beginning shows that the job is older than the log. A filter can hide
     such runs: its caller then passes `may_predate_log`.
     """
-    gaps = [gap for gap in listing.gaps if gap.since_ms]
+    gaps = [gap for gap in listing.gaps if gap.since_ms]  # the gap from 0 is the time before the log begins
     for gap in gaps[-MAX_NAMED_GAPS:]:
         period = f"from {local_time(gap.since_ms)} to {local_time(gap.until_ms)}"
         yield f"the log has a gap: runs {period} may be missing"

@@ -75,7 +75,10 @@ class NodePresenter(NamedTuple):
         return StyledText(self.short_name, style, printable(self.name))
 
     def label(self) -> StyledText:
-        """Return the role and the state, such as `leads`, `ready`, `leads, no cron`, `silent for 2m`."""
+        """Return the role and the state, such as `leads`, `ready`, `leads, no cron`, `silent for 2m`.
+
+        In a cluster with several elections, `leads 2` counts those that the node leads.
+        """
         leads = f"leads {len(self.led_elections)}" if self.has_several_elections else "leads"
         match self.state:
             case NodeState.READY if self.led_elections:
@@ -167,11 +170,12 @@ def count_hidden_nodes(
     stopped = len(hidden) - len(running) + unlisted_stopped_count(view)
     parts = []
     if running:
-        remark = f", {faulty} with a problem" if faulty else ", all fine" if view.tolerates >= 0 else ""
+        are_states_known = view.tolerates >= 0  # that takes a majority of the Redis servers
+        remark = f", {faulty} with a problem" if faulty else ", all fine" if are_states_known else ""
         parts.append(f"{len(running)} more{remark}")
     if stopped:
-        is_any_shown = len(running_nodes(shown)) < len(shown)
-        parts.append(f"{stopped}{' more' * is_any_shown} stopped")
+        shows_stopped_node = any(node.state is NodeState.STOPPED for node in shown)
+        parts.append(f"{stopped} more stopped" if shows_stopped_node else f"{stopped} stopped")
     return StyledText("; ".join(parts), "yellow" if faulty else NOTE_STYLE)
 
 

@@ -45,16 +45,17 @@ def _describe_followers(service: ServiceStatus, state: ServiceState) -> str:
 
 
 def _describe_leader(service: ServiceStatus) -> str:
+    """Continue "service worker" with its state on the leader, such as "is running on web1"."""
     if not service.leader:
         return "has no leader"
-    if not service.is_leader_reporting:
+    if not service.is_leader_reporting:  # as while its service failover is down
         return Sentence(t"may be running on {service.leader:node}, which reports no services")
-    report = service.on_leader
+    report = service.on_leader  # None if the leader reports other services, but not this one
+    # In the next two cases the state may be "failing", which would mislead.
     if report and report.is_ready_to_start:
         return Sentence(t"has not started yet on {service.leader:node}")
     if report and report.is_drained:
         return Sentence(t"is stopped by a drain on {service.leader:node}")
     exit_code = f" (exit code {report.exit_code})" if report and report.exit_code is not None else ""
-    return Sentence(
-        t"is {report.state if report else ServiceState.ABSENT} on {service.leader:node}{exit_code}"
-    )
+    state = report.state if report else ServiceState.ABSENT
+    return Sentence(t"is {state} on {service.leader:node}{exit_code}")

@@ -216,8 +216,9 @@ def node_table(view: ClusterStatusView) -> TableData:
             cell(node.reason),
         )
     if hidden:  # one row stands for the nodes that have been silent for the longest
-        remark, state = cell("`leader status --json` lists them"), cell(NodeState.SILENT)
-        table.add_row(cell(f"{len(hidden)} more"), cell(""), state, *[cell("")] * 6, remark)
+        texts = {"NODE": f"{len(hidden)} more", "STATE": NodeState.SILENT}
+        texts["REASON"] = "`leader status --json` lists them"
+        table.add_row(*(cell(texts.get(column.title, "")) for column in table.columns))
     return table
 
 
@@ -226,9 +227,10 @@ def node_state(node: NodeView, lease_ms: int) -> NodeState:
 
     Scripts rely on these values in the piped table's STATE. The screens show more, from `describe_nodes`.
     """
-    if node.is_rejected and node.seen_ms_ago < lease_ms:
+    if node.is_rejected and node.seen_ms_ago < lease_ms:  # a node is silent once a lease has passed
         return NodeState.REJECTED
-    # A replica that is killed during its stop leaves a pause behind, which nobody can end.
+    # A replica that is killed during its stop leaves a pause behind, which nobody can end. So a silent
+    # node counts as paused only if it had lost its majority: it may then be alive, but unable to report.
     if node.paused and (node.seen_ms_ago < lease_ms or not node.sees_majority):
         return NodeState.PAUSED
     if not node.fit:

@@ -42,7 +42,7 @@ def terminal_status(
     get the lines that are left on a terminal of this `size`, so the verdict does not scroll away.
     """
     view, (width, height) = verdict.view, size
-    if verdict.is_pending:
+    if verdict.is_pending:  # the agent has only just started
         return [*verdict_lines(verdict), *_footer(verdict, None, width)]
     heading: list[OutputPart] = [*verdict_lines(verdict), *_drain_lines(verdict), BLANK]
     heading += cluster_summary(verdict, leaderships, width)
@@ -52,15 +52,17 @@ def terminal_status(
         return [*heading, *footer]
     free_lines = height - PROMPT_LINES - _count_lines([*heading, BLANK, *footer], width)
     # A tall terminal gets no longer list of healthy jobs than a usual one would without the problems.
-    verdict_height = _count_lines(list(verdict_lines(verdict)), width)
-    usual_lines = free_lines - max(0, height - USUAL_HEIGHT - verdict_height + 1)
+    problem_lines = _count_lines(list(verdict_lines(verdict)), width) - 1  # all but the headline
+    usual_lines = free_lines - max(0, height - (USUAL_HEIGHT + problem_lines))
+    # Try to list all jobs. A table that has more rows than there are lines is not even built.
     job_lines = list(_job_lines(verdict, jobs, len(jobs))) if len(jobs) <= usual_lines else []
     if not job_lines or _count_lines(job_lines, width) > usual_lines:
         row_count = min(sum(map(_is_in_trouble, jobs)), max(MIN_JOB_ROWS, free_lines))
         job_lines = list(_job_lines(verdict, jobs, row_count))
         # The header and the footnotes need lines too, and each row may bring a footnote of its own.
         while row_count > MIN_JOB_ROWS and _count_lines(job_lines, width) > free_lines:
-            job_lines = list(_job_lines(verdict, jobs, row_count := row_count - 1))
+            row_count -= 1
+            job_lines = list(_job_lines(verdict, jobs, row_count))
     return [*heading, BLANK, *job_lines, *footer]
 
 
@@ -96,7 +98,7 @@ def piped_status(
         for problem in verdict.problems
         if not problem.job and not problem.properties.is_in_status_tables
     ]
-    if verdict.is_pending:
+    if verdict.is_pending:  # the agent has only just started, so the lack of problems proves nothing
         lines.append(cell(verdict.summary))
     if verdict.reminders:
         lines.append(cell(verdict.reminders, NOTE_STYLE))
@@ -117,24 +119,27 @@ def _drain_lines(verdict: Verdict) -> list[StyledText]:
 def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter], row_count: int) -> Iterator[OutputPart]:
     """Yield a table of the most urgent jobs, a line that counts the others, and the table's footnotes."""
     jobs = sorted(jobs, key=lambda job: not _is_in_trouble(job))
-    messages, shown = verdict_messages(verdict), jobs[:row_count]
+    shown = jobs[:row_count]
     if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
         shown = jobs
     if shown:
         yield job_table(shown)
     if len(shown) < len(jobs):
         yield _describe_other_jobs(jobs[len(shown) :], is_all=not shown)
-    described = [message.problem for message in messages if message.problem]
-    # The verdict has folded these into one line, which the notes must not undo.
+    # The footnotes do not repeat the verdict above, which also has one line for the lost runs of all jobs.
+    described = [message.problem for message in verdict_messages(verdict) if message.problem]
     described += [problem for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
     yield from job_notes(shown, {problem.key for problem in described})
-    # The line that counts the other jobs may say "ended" too, which then needs its footnote.
+    # `job_notes` explains the result "ended" only for the shown jobs, but the count of the others may use it.
     if not any(job.has_ended_runs for job in shown) and any(job.group() is JobGroup.ENDED for job in jobs):
         yield StyledText(ENDED_NOTE, NOTE_STYLE)
 
 
 def _describe_other_jobs(jobs: Sequence[JobStatusPresenter], *, is_all: bool) -> StyledText:
-    """Count the jobs that the table leaves out, and say whether they have worked."""
+    """Count the jobs that the table leaves out, and say whether they have worked.
+
+    For example, "and 5 more (4 done, 1 disabled): leader jobs". `is_all` means that no job has a row.
+    """
     if count := sum(map(_is_in_trouble, jobs)):
         share = "all" if count == len(jobs) else f"{count} of them"
         return StyledText(f"and {len(jobs)} more, {share} with a problem: leader jobs", "yellow")

@@ -40,21 +40,25 @@ def leadership_periods(
     """Return the periods in drawing order: the leaderships, oldest first, and then the times without one.
 
     A short gap is drawn wider than it was, so it must come last. Any time that no period covers is unknown.
+    `leaderships` are newest first. Each has a `gap_ms` until the next one, or None if that is not known.
     """
+    # While this node cannot tell who leads, its knowledge ends where it last heard from a majority.
     known_until_ms = _last_majority_ms(view, now_ms) if election.unknown else now_ms
-    led, vacant = [], [Period(PeriodKind.UNKNOWN, known_until_ms, now_ms)] if election.unknown else []
+    led = []
+    vacant = [Period(PeriodKind.UNKNOWN, known_until_ms, now_ms)] if election.unknown else []
     entries = (entry for entry in leaderships if entry.election == election.election)
     for index, entry in enumerate(islice(entries, MAX_LEADERSHIPS)):
-        is_newest, has_own_expiry = (
-            index == 0,
-            (entry.node, entry.cause) == (view.node, LeadershipEndCause.EXPIRED),
-        )
-        began_ms, ended_ms = parse_utc(entry.began), parse_utc(entry.ended) if entry.ended else known_until_ms
+        is_newest = index == 0
+        began_ms = parse_utc(entry.began)
+        ended_ms = parse_utc(entry.ended) if entry.ended else known_until_ms
         # An agent that was down dates the end to its own return, although other nodes may have led since.
+        # The sign of that is its own expired lease, with a later leadership but no known gap before that.
+        has_own_expiry = entry.node == view.node and entry.cause == LeadershipEndCause.EXPIRED
         was_down = has_own_expiry and not is_newest and entry.gap_ms is None
         is_unseen = was_down or entry.cause == LeadershipEndCause.UNSEEN
         led.append(Period(PeriodKind.UNSEEN if is_unseen else PeriodKind.LED, began_ms, ended_ms, entry.node))
         # The history has a gap only once the next leader has begun, so the present one is measured here.
+        # That needs a known end: after an unseen one, the time without a leader is unknown too.
         is_vacant_now = is_newest and not (election.leader or election.unknown or is_unseen)
         gap_ms = now_ms - ended_ms if is_vacant_now else entry.gap_ms or 0
         if gap_ms >= MAX_HANDOVER_MS:

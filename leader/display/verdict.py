@@ -70,19 +70,20 @@ def verdict_messages(
     """
     messages = []
     shown = verdict.folded_problems if fold else verdict.problems
+    # A key begins with the kind, and is "failed" for all the ways in which a run can fail.
     for kind, group in groupby(shown, key=lambda problem: problem.key[0]):
         problems = list(group)
         listed = problems[:max_per_kind]
         for problem in listed:
             text = _describe_fault(problem.without_remedy(), verdict.report.now_ms)
+            # Folding has removed the problems of the single servers, so they return as details.
             details = _server_faults(verdict) if fold and kind == ProblemKind.NO_MAJORITY else ()
             remedy = printable(problem.remedy)
             messages.append(VerdictMessage(severity_of(problem), text, problem, details, remedy))
         if more := len(problems) - len(listed):
-            is_failure = kind == ProblemKind.FAILED
-            rest = (
-                format_count(more, "more failing job") if is_failure else f"{more} more ({printable(kind)})"
-            )
+            rest = f"{more} more ({printable(kind)})"
+            if kind == ProblemKind.FAILED:
+                rest = format_count(more, "more failing job")
             messages.append(VerdictMessage(severity_of(problems[-1]), f"and {rest}"))
     # Two problems can have the same words, as for a node that is rejected in two elections.
     return list({message.text: message for message in messages}.values())
