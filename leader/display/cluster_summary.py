@@ -67,13 +67,15 @@ def cluster_summary(
 def _vacancy_lines(verdict: Verdict) -> Iterator[StyledText]:
     """Name the elections without a leader, unless the verdict does, and say why this node does not lead.
 
-    For example, "nobody leads", followed by "this node does not lead: " and the first election's reason.
+    For example, "nobody leads", followed by "this node does not lead: " and a reason. The summary must fit
+    on a screen, so only the first election's is given; `leader status ELECTION` has the others.
     """
     view = verdict.view
     vacant = [entry for entry in view.elections if not entry.leader]
     if not vacant:
         return
-    # Without a majority, the verdict reports only that, and folds the problem NO_LEADER into it.
+    # The verdict has a problem for each vacant election. But without a majority it folds them all into that
+    # one problem, which names no election, so the line is needed here.
     if all(problem.kind != ProblemKind.NO_LEADER for problem in verdict.folded_problems):
         suffix = election_suffix(view.elections, *(entry.election for entry in vacant))
         is_unknown = any(entry.unknown for entry in vacant)

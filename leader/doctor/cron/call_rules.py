@@ -143,7 +143,8 @@ def check_arguments(crontab: ParsedCrontab) -> Findings:
                 edits = wrap_in_shell(script, call) if call.parsed.needs_shell else ()
             summary = f"leader {call.name} refuses this call: {call.parsed.error}"
             # With edits, the corrected line is the remedy. SHELL=leader-once can replace only `leader once`.
-            remedy = "fix the arguments" if not edits else once_shell_advice if call.name == "once" else ""
+            alternative = once_shell_advice if call.name == "once" else ""
+            remedy = alternative if edits else "fix the arguments"
             yield DoctorFinding(CRITICAL, code, summary, NO_RUN, remedy, edits, number=line.number)
 
 
