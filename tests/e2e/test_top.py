@@ -19,8 +19,6 @@ from tests.e2e.timeouts import STABLE_LEASE
 from tests.e2e.tmux import Screen, top_of
 from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.example_jobs import install_crontab
-from tests.support.job_api import run_job
 from tests.support.logged_jobs import LOG_OUTPUT, finish_job, guarded_job
 from tests.support.polling import until
 
@@ -147,10 +145,10 @@ def test_top_draws_on_the_terminal_while_standard_error_is_redirected(
 
 
 @pytest.mark.needs("git")
-def test_top_shows_all_panels_of_the_previous_releases_agent(
+def test_top_shows_the_verdict_of_the_previous_releases_agent_and_asks_for_a_restart(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """The jobs' panel lists a `once` job and an `is-leader` job."""
+    """That agent sends no sections, so the jobs and the history appear only after its reload."""
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
@@ -158,16 +156,12 @@ def test_top_shows_all_panels_of_the_previous_releases_agent(
     ):
         node = cluster.add("old")
         current, node.program = node.program, shared_release(tmp_path_factory).command
-        install_crontab(
-            node, "0 2 * * * root leader once report -- true\n* * * * * root leader is-leader && poll\n"
-        )
         node.start()
         until(node.leads, "the agent leads")
-        run_job(node, "report")
         node.program = current
         with top_of(node, directory) as screen:
             screen.tmux("resize-window", "-x", "140", "-y", "40")
-            screen.shows("old has led for", "votes for old", "old began to lead", "ms  done", "│ poll")
+            screen.shows("cluster test has", "old has led for", "votes for old", "older version: restart it")
 
 
 def test_two_keys_on_a_follower_show_the_live_output_of_the_leaders_run() -> None:
