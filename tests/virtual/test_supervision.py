@@ -157,6 +157,21 @@ def test_verdict_without_alerts_does_not_list_the_drift_of_a_deploy(faults, clus
         assert listed_problems(node) == [("feature-down", "")]
 
 
+def test_status_names_the_failed_alerts_when_a_rule_fails_on_the_crontabs(monkeypatch, cluster):
+    """The verdict applies the same rules, and must not fail with them."""
+
+    def failing_rule(state):
+        assert not state.lines
+        return ()
+
+    cluster.start("0 3 * * * root leader once pay -- pay\n", ONE_NODE)
+    node = cluster.leader()
+    monkeypatch.setattr("leader.problems.problem_rules.drift_problems", failing_rule)
+    cluster.wait_for(lambda: "alerts" in failed_features(node))
+    assert listed_problems(node) == [("feature-down", "")]
+    assert "features are down" in node.output_of("leader status")
+
+
 def test_fault_in_a_core_task_ends_the_agent(faults, cluster):
     """Vetoes depend on the cleanup of job histories, so the agent must not continue without it."""
     cluster.start(names=ONE_NODE)
