@@ -28,7 +28,7 @@ from tests.support.run_log import FakePubSubServer, log_nodes
 KEY = OutputKey("pay:default", "run1")
 STATES = ("running", "done", "failed", "missed", "skipped")
 PEER_VALUES = [
-    *VALUES, *STATES, "output", "coverage", "runs", "deletion",
+    *VALUES, *STATES, "output", "coverage", "runs", "days", "deletion",
     "denied", "a:b", "*:*", "a:b:c", "é", "AAAA" * 1400,
     "leader.late-999999999-x", clock.MAX_WALL_MS, 2**53 - 1, [5, 1], {"error": "\x1b[2J" * 200},
 ]  # fmt: skip
@@ -61,7 +61,7 @@ class MutatingServer(FakePubSubServer):
         random, copies = self.random, [text]
         if (dice := random.random()) < 0.1:
             copies.insert(0, random.choice([text[: random.randrange(len(text))], f"é{text}", *OVERSIZED]))
-        elif dice < 0.6:
+        elif dice < 0.4:  # a copy has six messages or more, and some copies must succeed
             copies.insert(0, b64encode(compress(mutated(random, decode_message(text)))).decode())
         for copy in copies if node in self.channels else ():
             self.channels[node].on_message(self, copy)
