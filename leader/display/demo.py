@@ -18,7 +18,7 @@ GOOD, BAD = "bold green", "bold red"
 BAR_WIDTH = 20
 MAX_SHOWN_EVENTS = 5
 COUNT_TITLES = ("RUNS DUE", "RAN ONCE", "WAITING", "LOST", "TWICE")
-GUARD_NOTE = "These jobs use leader-once. Under cron, `leader is-leader &&` claims runs too."
+GUARD_NOTE = "These jobs use leader-once. Under cron, `leader is-leader &&` works as well."
 
 
 @immutable

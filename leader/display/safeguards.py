@@ -18,10 +18,21 @@ def safeguard_lines(report: SafeguardReport, names: ShortNames) -> list[StyledTe
 def brief_safeguard_lines(report: SafeguardReport, names: ShortNames) -> list[StyledText]:
     """Return a line that counts the safeguards that are on, and a sentence for each that is off."""
     count = len(report.with_state(SafeguardState.ON))
-    summary = f"{count or 'no'} {'safeguard is' if count == 1 else 'safeguards are'} on"
-    if unknown := report.with_state(SafeguardState.UNKNOWN):
-        summary += f"; unknown: {', '.join(safeguard.title for safeguard in unknown)}"
+    summary = join("; ", (f"{safeguards_are(count)} on", describe_unknown(report)))
     return [cell(summary), *_off_lines(report, names)]
+
+
+def safeguards_are(count: int) -> str:
+    """Return the start of a sentence about some safeguards, which also says what they are for."""
+    if count == 1:
+        return "1 safeguard against lost runs is"
+    return f"{count or 'no'} safeguards against lost runs are"
+
+
+def describe_unknown(report: SafeguardReport) -> str:
+    """Name the safeguards whose state is unknown, or return "" if there are none."""
+    titles = ", ".join(safeguard.title for safeguard in report.with_state(SafeguardState.UNKNOWN))
+    return f"cannot tell whether {titles} would work" if titles else ""
 
 
 def _off_lines(report: SafeguardReport, names: ShortNames) -> list[StyledText]:
@@ -32,13 +43,13 @@ def _off_lines(report: SafeguardReport, names: ShortNames) -> list[StyledText]:
 
 
 def summarize_states(report: SafeguardReport) -> str:
-    """List the safeguards that are not off, as in "safeguards on: a, b; unused: c"; "" if there are none."""
+    """List the safeguards that are not off, as in "safeguards on: a, b"; "" if there are none."""
     groups = [
-        f"{state}: {', '.join(safeguard.title for safeguard in members)}"
-        for state in (SafeguardState.ON, SafeguardState.UNKNOWN, SafeguardState.UNUSED)
+        f"safeguards {label}: {', '.join(safeguard.title for safeguard in members)}"
+        for state, label in ((SafeguardState.ON, "on"), (SafeguardState.UNUSED, "with no job to protect"))
         if (members := report.with_state(state))
     ]
-    return f"safeguards {'; '.join(groups)}" if groups else ""
+    return join("; ", (*groups, describe_unknown(report)))
 
 
 def safeguard_table(report: SafeguardReport, names: ShortNames) -> TableData:

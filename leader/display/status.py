@@ -205,10 +205,11 @@ def node_table(view: ClusterStatusView) -> TableData:
     silent = sorted((n for n in view.nodes if n.seen_ms_ago >= view.lease_ms), key=lambda n: n.seen_ms_ago)
     hidden = {node.name for node in silent[MAX_SILENT_ROWS:] if node.name != view.node}
     for node in (each for each in view.nodes if each.name not in hidden):
+        state = node_state(node, view.lease_ms)
         table.add_row(
             cell(node.name),
             _led_elections_cell(node.roles) if several else role_cell(node.roles.get(only, "")),
-            cell(node_state(node, view.lease_ms)),
+            cell("unfit" if state is NodeState.UNFIT else state),
             cell(_priority_range(node.priority)),
             cell(format_age(node.seen_ms_ago)),
             cell(node.version),

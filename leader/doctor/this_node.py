@@ -141,7 +141,7 @@ def _jobs(view: ClusterStatusView) -> Findings:
         yield DoctorFinding(
             WARNING,
             "agent-jobs",
-            f"{len(view.jobs)} jobs exist, and Redis stores the claims of only {MAX_JOBS}",
+            f"{len(view.jobs)} jobs exist, and Redis records the last start of only {MAX_JOBS}",
             "a job whose last start is forgotten may repeat a scheduled run when a node calls late",
             JOB_LIMIT_REMEDY,
         )

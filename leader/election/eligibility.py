@@ -18,8 +18,8 @@ REASON_PREFIXES = {
     LeadershipEndCause.RELEASED: "",
     LeadershipEndCause.PAUSED: "paused ",
     LeadershipEndCause.MOVED: "",
-    LeadershipEndCause.UNFIT: "unfit: ",
-    LeadershipEndCause.UNGUARDED: "unfit: ",
+    LeadershipEndCause.UNFIT: "unhealthy: ",
+    LeadershipEndCause.UNGUARDED: "unhealthy: ",
 }
 """The prefix of each cause's reason when it is shown without context."""
 

@@ -40,8 +40,8 @@ def describe_conflict(barred: LeaseClaimsBlocked, cluster: str) -> str:
             )
         case LeaseClaimBlockReason.OTHER_CONFIGURATION:
             return Sentence(
-                t"Redis server {barred.instance:server} has a different server list, lease or generation, "
-                t"written by node {barred.node:node}: "
+                t"Redis server {barred.instance:server} has a different server list, lease or settings "
+                t"version, written by node {barred.node:node}: "
                 t"compare with `leader quorum`; `leader doctor` names the fix"
             )
         case LeaseClaimBlockReason.TWO_SERVERS:

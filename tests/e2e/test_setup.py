@@ -171,7 +171,7 @@ def test_join_tokens_work_between_versions(nodes: list[Shell], tmp_path: Path) -
         answer = second.run(f"rm -f /etc/leader/*; echo {token} | {joiner} setup --join")
         assert answer.code == 0, answer.said
         for node in nodes:
-            assert "stays at generation 1" in node.run(f"echo {token} | leader setup --join").said
+            assert "stays at version 1" in node.run(f"echo {token} | leader setup --join").said
         assert all(map(logs_output, nodes))
 
 

@@ -88,7 +88,9 @@ def test_minimal_acl_suffices_for_agents_and_commands(capsys: pytest.CaptureFixt
             assert not {"instance-rights", "instance-no-permission"} & {
                 one["code"] for one in found["findings"]
             }
-            assert run_in_process(capsys, other, "quorum").count("keeps generation 1 (lease") == len(urls)
+            assert run_in_process(capsys, other, "quorum").count("stores settings version 1 (lease") == len(
+                urls
+            )
             assert "report" in str(other.client(WAIT_TIMEOUT_S).jobs())
             for node in (leader, other):
                 until(lambda node=node: not any(node.problems().values()), "all servers respond")

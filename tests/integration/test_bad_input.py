@@ -76,7 +76,9 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(pair: Clus
     try:
         odd.start()
         reason = until(
-            lambda: text if "different server list, lease or generation" in (text := odd.reason()) else "",
+            lambda: (
+                text if "different server list, lease or settings version" in (text := odd.reason()) else ""
+            ),
             "the status shows the reason",
         )
         remedy = f"written by node {leader.name}: compare with `leader quorum`"
@@ -86,7 +88,9 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(pair: Clus
         assert odd.query("is-leader").code == 1
         odd.wait_for_log("this node cannot become leader")
         (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
-        assert f"has a different server list, lease or generation, written by node {leader.name}" in told
+        assert (
+            f"has a different server list, lease or settings version, written by node {leader.name}" in told
+        )
         assert odd.get("/readyz") == 503
         # With two servers, one request timeout is CRITICAL for a moment.
         until(

@@ -53,17 +53,17 @@ def test_quorum_lists_server_generations_and_registered_nodes(pair: Cluster) -> 
     first, *lines, last = asked.output.splitlines()
     assert (asked.code, first, last) == (
         0,
-        "generation 1: no change is under way",
-        "generation 2 may begin",
+        "settings version 1 (the key quorum.generation): no change is under way",
+        "a change to settings version 2 may begin",
     )
     for url, line in zip(pair.quorum.urls, lines, strict=False):
         address = url.removeprefix("redis://")
         assert line.startswith(
-            f"Redis server {address}: keeps generation 1 (lease {LONG_LEASE_S}s), written by "
+            f"Redis server {address}: stores settings version 1 (lease {LONG_LEASE_S}s), written by "
         )
     assert [line.split(",")[0] for line in lines[3:]] == [
-        "node a: runs generation 1",
-        "node b: runs generation 1",
+        "node a: uses settings version 1",
+        "node b: uses settings version 1",
     ]
 
 
@@ -77,7 +77,7 @@ def test_quorum_reports_an_unreachable_server_in_one_line(pair: Cluster) -> None
     problem, verdict = asked.output.splitlines()[1:]
     assert f"{address}/0 refuses connections" in problem
     assert "start its server" in problem
-    assert verdict.startswith("generation 2 may not begin yet: 0 of 1 Redis server stores")
+    assert verdict.startswith("a change to settings version 2 may not begin yet: 0 of 1 Redis server stores")
 
 
 @pytest.mark.stage("timing")

@@ -200,7 +200,7 @@ def test_missing_watchdog_prevents_leading_only_if_required(machine):
     machine.configure(device=str(absent))
     node.start()
     why = f"the watchdog {absent} cannot be opened: it is not there"
-    until(lambda: node.reason() == f"unfit: {why}", "the status shows the reason")
+    until(lambda: node.reason() == f"unhealthy: {why}", "the status shows the reason")
     assert why in node.run("status").output
     assert "this node fails its health check: the watchdog" in node.run("health").output
     assert node.run("doctor", "--config", str(node.config)).output.count(why) >= 1

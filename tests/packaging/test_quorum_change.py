@@ -131,7 +131,7 @@ def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> N
                 f"grep -q 'generation = 2' {FILE}",
                 "grep -q '^Waiting' /run/output",
                 "grep -q '^Copying' /run/output",
-                "grep -q 'generation 3' /run/output",
+                "grep -q 'version 3' /run/output",
                 f"grep -q 'generation = 3' {FILE}",
             ):
                 kill_when(condition)
@@ -157,7 +157,7 @@ def test_quorum_grows_without_ssh_and_replaces_dead_server(deb: Path, figures: C
         assert "run the same command on web2, web3" in nodes[0].run(grow, within_s=TIMEOUT_S).stderr
         join(nodes[1], token_of(nodes[0]))
         until(
-            lambda: "node web2: runs generation 3" in nodes[2].run("leader quorum").output,
+            lambda: "node web2: uses settings version 3" in nodes[2].run("leader quorum").output,
             "web2 runs generation 3",
         )
         nodes[2].do(grow, within_s=TIMEOUT_S)

@@ -101,25 +101,29 @@ def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path, bytecode:
         second.do(join_command(original))
         third.do(join_command(original, "--observer"))
         second.do(f"echo 'on_trouble = [\"true\"] # mine' >> {CONFIG}")
-        assert "stays at generation 1" in second.do(join_command(original))
+        assert "stays at version 1" in second.do(join_command(original))
 
         joint = edit_step(first, generation=2, lease="6s", previous={"lease": "5s"})
         first.do("leader setup")
-        assert "moves to generation 2" in second.do(join_command(joint))
-        until(lambda: "keeps generation 2" in second.run("leader quorum").output, "step 1 is stored", 60)
+        assert "moves to version 2" in second.do(join_command(joint))
         until(
-            lambda: second.run("leader quorum").output.count(": runs generation 2") == 2,
+            lambda: "stores settings version 2" in second.run("leader quorum").output, "step 1 is stored", 60
+        )
+        until(
+            lambda: second.run("leader quorum").output.count(": uses settings version 2") == 2,
             "both nodes run generation 2",
             60,
         )
         final = edit_step(first, generation=3, previous=None)
-        assert_refused(second, join_command(final), "web3 runs generation 1")
+        assert_refused(second, join_command(final), "web3 uses settings version 1")
         third.do("systemctl stop leader")
         until(lambda: second.succeeds(join_command(final)), "web3 no longer counts as live", 60)
         first.do("leader setup")
-        until(lambda: "keeps generation 3" in second.run("leader quorum").output, "step 2 is stored", 60)
-        assert "moves to generation 3" in third.do(join_command(final))
-        assert "stays at generation 3" in second.do(join_command(original))
+        until(
+            lambda: "stores settings version 3" in second.run("leader quorum").output, "step 2 is stored", 60
+        )
+        assert "moves to version 3" in third.do(join_command(final))
+        assert "stays at version 3" in second.do(join_command(original))
         text = second.do(f"cat {CONFIG}")
         assert "# mine" in text
         assert tomllib.loads(text)["jobs"] == {

@@ -57,7 +57,7 @@ def test_duplicate_node_name_and_unapplied_configuration_are_reported(cluster):
     assert "node.name" in found["node-twin"]["remedy"]
     assert "lease 10s there, 15s in the file" in found["agent-configuration"]["what"]
     assert "default 100 there, default 7 in the file" in found["agent-configuration"]["what"]
-    assert "(generation 1, lease 10s)" in found["instance-other-configuration"]["remedy"]
+    assert "(generation = 1, lease 10s)" in found["instance-other-configuration"]["remedy"]
 
 
 def test_recommended_date_test_keeps_the_alert_until_the_job_succeeds(cluster):

@@ -57,14 +57,16 @@ def test_quorum_grows_to_five_servers_and_replaces_a_dead_one(cluster):
     machines = cluster.machines
     grown = first_step(cluster.settings, cluster.servers[:5])
     apply_step(cluster, machines, grown)
-    assert "generation 3 may not begin yet: node web2 has run generation 2 for" in verdict(machines[0])
+    assert "settings version 3 may not begin yet: node web2 has used settings version 2 for" in verdict(
+        machines[0]
+    )
     apply_step(cluster, machines, last_step(grown))
-    assert verdict(machines[0]) == "generation 4 may begin"
+    assert verdict(machines[0]) == "a change to settings version 4 may begin"
     cluster.servers[0].kill()
     replaced = first_step(last_step(grown), cluster.servers[1:])
     apply_step(cluster, machines, replaced)
     apply_step(cluster, machines, last_step(replaced))
-    assert verdict(machines[0]) == "generation 6 may begin"
+    assert verdict(machines[0]) == "a change to settings version 6 may begin"
     assert quorum_status(cluster.leader()) == (5, 2, 10_000)
     assert cluster.leader().get("/v1/status")["changes"] == ""
 
@@ -113,6 +115,10 @@ def test_node_that_missed_a_quorum_change_is_refused_and_named(cluster):
         cluster.wait(seconds=25)
     late.start_agent()
     cluster.wait(seconds=25)
-    assert "different server list, lease or generation" in late.get("/v1/status")["elections"][0]["reason"]
-    assert verdict(updated).startswith("generation 4 may not begin yet: node web2 runs generation 1")
+    assert (
+        "different server list, lease or settings version" in late.get("/v1/status")["elections"][0]["reason"]
+    )
+    assert verdict(updated).startswith(
+        "a change to settings version 4 may not begin yet: node web2 uses settings version 1"
+    )
     assert cluster.leader() is updated

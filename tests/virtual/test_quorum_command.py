@@ -50,7 +50,7 @@ def test_reloads_that_would_stop_or_split_the_cluster_are_refused(cluster):
     assert_refused(machine, "--lease 15s", "undo the edit")
     machine.configure(replace(edited, generation=2, previous=old))
     machine.reload_agent()
-    assert_reload_refused(machine, replace(edited, generation=3), "runs generation 1")
+    assert_reload_refused(machine, replace(edited, generation=3), "uses settings version 1")
 
     machine.configure(edited)
     machine.restart_agent()

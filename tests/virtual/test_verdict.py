@@ -57,7 +57,7 @@ def test_first_verdict_after_a_reload_has_the_majority_the_leader_and_no_advice(
         assert [entry.name for entry in verdict.view.nodes] == TWO_NODES
 
 
-def test_doctor_begins_with_its_own_faults_as_soon_as_cron_has_stopped(cluster):
+def test_doctor_begins_with_its_own_findings_as_soon_as_cron_has_stopped(cluster):
     """It sees the stop before the agent reports a problem."""
     cluster.start("0 3 * * * root leader once pay -- pay\n", ONE_NODE)
     node = cluster.leader()
@@ -68,7 +68,7 @@ def test_doctor_begins_with_its_own_faults_as_soon_as_cron_has_stopped(cluster):
         assert "WARNING node-cron-not-ready" in text
         assert "CRITICAL crontab-no-cron" in text
         assert "no problems" not in text
-    assert doctor.output.startswith("CRITICAL: the doctor found 2 faults")
+    assert doctor.output.startswith("CRITICAL: the doctor reports 1 critical finding and 1 warning")
 
 
 def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):

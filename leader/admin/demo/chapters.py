@@ -273,7 +273,7 @@ def log_outcomes(cluster: DemoCluster, first: int) -> None:
     started = sum(bool(tick.nodes) for tick in cluster.crontab.ticks(numbers))
     cluster.log(f"of {len(numbers)} runs due meanwhile, {started} started")
     if started < len(numbers):
-        cluster.log("a run is lost if the old leader had begun to claim it, or if its wait")
+        cluster.log("a run is lost if the old leader had begun to record it, or if its wait")
         cluster.log("for a leader ends first; `leader jobs` shows it as interrupted or missed")
 
 

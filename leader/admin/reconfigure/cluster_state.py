@@ -99,15 +99,16 @@ def change_blockers(
     ours = [name for name, theirs in stored.items() if theirs == own]
     if voters.spare_votes(ours) < 0:
         found.append(
-            f"{format_server_share(len(ours), len(voters.instances), 'store')} generation {own.generation}: "
-            f"a leader that runs it has to renew at {-voters.spare_votes(ours)} more"
+            f"{format_server_share(len(ours), len(voters.instances), 'store')} settings version "
+            f"{own.generation}: a leader with that version must renew its lease on "
+            f"{-voters.spare_votes(ours)} more"
         )
     for node, entry in sorted(nodes.items()):
         if entry.generation != own.generation:
             is_ahead = entry.generation > own.generation
             remedy = " already: repeat the change on this node" if is_ahead else ": repeat the change there"
             found.append(
-                f"node {node} runs generation {entry.generation}{remedy}, "
+                f"node {node} uses settings version {entry.generation}{remedy}, "
                 f"or if it is gone for good, `leader forget {name_argument(node)}`"
             )
     return found or _old_claim_blockers(own, voters, nodes, wall_ms)
@@ -129,7 +130,7 @@ def _old_claim_blockers(
         return []
     ran = format_duration(ran_ms // 1000 * 1000)
     message = (
-        f"node {node} has run generation {own.generation} for only {ran}: earlier claims are stored only on "
-        f"the old servers, so wait for {format_duration(needed_ms)}"
+        f"node {node} has used settings version {own.generation} for only {ran}: earlier job runs are "
+        f"recorded only on the old servers, so wait for {format_duration(needed_ms)}"
     )
     return [message]

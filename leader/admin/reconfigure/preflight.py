@@ -104,7 +104,8 @@ def check_no_other_change(
             else:
                 remedy = f"to update this node, run {restore_command(plan.configurations[0], found)}"
             raise Refused(
-                f"{subject} has generation {found.generation} with other servers or another lease: {remedy}"
+                f"{subject} has settings version {found.generation} with other servers or another lease: "
+                f"{remedy}"
             )
     for node, generation in state.generations.items():
         if plan.has_joint_step and generation < plan.old.generation:

@@ -134,8 +134,8 @@ def activate(
     if previous and join:
         verb = "stays at" if compatibility_key(previous) == compatibility_key(config) else "moves to"
         print(
-            f"This node is a member already. It {verb} generation {config.quorum.generation} "
-            "and keeps its own settings."
+            f"This node is a member already. It {verb} version {config.quorum.generation} of the quorum's "
+            "settings, and keeps its other settings."
         )
     set_permissions_and_report()
     for warning in load_local_config().warnings:
@@ -197,8 +197,6 @@ def start_services(config: Config, previous: Config | None, *, reload: bool, has
         services.systemctl(f"try-restart {services.REDIS}")
     elif previous and find_local_server(previous):  # nodes at the previous step still need its vote
         services.systemctl(f"disable {services.REDIS}")
-        print(
-            f"Once all nodes have this generation, stop the retired server: systemctl stop {services.REDIS}"
-        )
+        print(f"Once all nodes have these settings, stop the retired server: systemctl stop {services.REDIS}")
     services.start_agent(reload=reload)
     report_servers(config, has_new_secrets=has_new_secrets)

@@ -77,7 +77,7 @@ x, c                  disable or enable, clear a job (asks)
 s, r                  sort by the next column; reverse
 d                     step down from the election (asks)
 p, u                  pause, resume this node (asks)
-g                     the safeguards, and why any is off
+g                     the safeguards against lost runs
 ?                     help;  q, ctrl+c: quit
 {"  ".join(RUN_MARKS_LEGEND)}
 ● vote  ○ no vote  ┃ new leader  ░ no leader  ? unknown"""

@@ -71,8 +71,10 @@ def _safeguard_section(
     explained = tuple(safeguard for safeguard in report.safeguards if safeguard.state not in only_named)
     table_data = safeguard_table(replace(report, safeguards=explained), names)
     # A table without rows renders as nothing, but the lines below still need the heading.
-    yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
+    heading = "Safeguards against lost runs"
+    yield table_section(heading, table_data) or element("h2", heading)
     for state in only_named:
         if titles := [safeguard.title for safeguard in report.with_state(state)]:
-            label = element("span", state, class_="green" if state is SafeguardState.ON else "dim")
+            text, style = ("on", "green") if state is SafeguardState.ON else ("not known to work", "dim")
+            label = element("span", text, class_=style)
             yield element("p", label, f": {', '.join(titles)}")

@@ -166,7 +166,7 @@ def _obeys_setting(crontab: ParsedCrontab, line: CrontabLine, name: str, value: 
 def _ignored_setting(severity: FindingSeverity, number: int, name: str) -> DoctorFinding:
     summary, impact = f"{name} does nothing here", "only leader-once reads it"
     if name == "LEADER_OVERLAP":
-        impact = "outside leader-once it works only as skip, before an is-leader call that claims its runs"
+        impact = "outside leader-once it works only as skip, before an is-leader call that records its runs"
     if name == "LEADER_ELECTION":
         remedy = "name the election in the call: leader is-leader ELECTION"
     else:

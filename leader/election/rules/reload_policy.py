@@ -50,21 +50,21 @@ def reload_refusal(running: ActiveQuorumConfig, cluster: str, new: QuorumCompati
     if not is_legal_step(current, new):
         if new.generation < current.generation:
             return (
-                f"[quorum] has generation {new.generation}, but the cluster is at generation "
+                f"[quorum] has generation = {new.generation}, but the cluster is at settings version "
                 f"{current.generation}, and the Redis servers would refuse it: update the tool that writes "
                 f"this file; to repair a node that has it, run {restore_command(new, current)}"
             )
         option = "--lease DURATION" if new.fingerprint == current.fingerprint else "--set ADDRESS…"
         return (
-            f"[quorum] is neither the running configuration (generation {current.generation}) nor a step "
-            "next to it, and the Redis servers would refuse it: undo the edit, then run "
+            f"[quorum] is neither the running configuration (settings version {current.generation}) nor a "
+            "step next to it, and the Redis servers would refuse it: undo the edit, then run "
             f"`leader quorum {option} --ssh USER@HOST`"
         )
     for node, generation in sorted(running.generations.items()):
         if abs(generation - new.generation) > 1:
             return (
-                f"node {node} runs generation {generation}, which could elect a second leader beside "
-                f"generation {new.generation}: bring all nodes to generation {current.generation} first, "
+                f"node {node} uses settings version {generation}, which could elect a second leader beside "
+                f"version {new.generation}: bring all nodes to version {current.generation} first, "
                 "see `leader quorum`"
             )
     return ""

@@ -51,7 +51,7 @@ def _command(action: str, jobs: set[str]) -> str:
 def _describe_switch(switch: JobDisableRecord, exempt: list[str], asking: list[str], now_ms: int) -> str:
     exceptions = [list_names(exempt)] if exempt else []
     if asking:
-        exceptions.append(f"the is-leader lines that only ask ({list_names(asking)})")
+        exceptions.append(f"the is-leader lines that only ask who leads ({list_names(asking)})")
     jobs = f"all jobs except {' and '.join(exceptions)}" if exceptions else "all jobs"
     period = "until `leader job enable --all`"
     if switch.until_ms is not None:

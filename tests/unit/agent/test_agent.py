@@ -55,7 +55,7 @@ async def test_readiness_check_fails_if_a_server_has_another_configuration(agent
     block = LeaseClaimsBlocked(LeaseClaimBlockReason.OTHER_CONFIGURATION, worker.name, "b")
     monkeypatch.setattr(type(elector.election_state), "claim_block", lambda *_: block)
     (reason,) = agent.status.unready_reasons()
-    assert "has a different server list, lease or generation, written by node b" in reason
+    assert "has a different server list, lease or settings version, written by node b" in reason
 
 
 async def test_follower_stops_without_waiting_for_replication(agent, monkeypatch) -> None:

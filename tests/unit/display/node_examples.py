@@ -26,7 +26,7 @@ FAULTS = {
         {"fit": False, "reason": "it has moved, and its former cluster still runs on a"},
         {"is_moved": True},
     ),
-    "unfit": ({"fit": False, "reason": "its load is high"}, {}),
+    "unhealthy": ({"fit": False, "reason": "its load is high"}, {}),
     "cut off": ({"sees_majority": False}, {}),
     "no cron": ({"reason": NO_CRON}, {"cron_fault": "no-daemon", "disk_fault": "is full"}),
     "cron fault": ({"reason": "the leader command is missing on web-3"}, {"cron_fault": "no-command"}),

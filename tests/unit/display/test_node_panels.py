@@ -54,7 +54,7 @@ def test_remark_that_does_not_fit_is_left_out_rather_than_cut() -> None:
         replace(AWS, elections=(replace(AWS.elections[0], leader=unfit.name),), nodes=(*AWS.nodes[:2], unfit))
     )
     assert [line.partition("││")[0] for line in lines[5:8]] == [
-        "│ ip-10-0-3-23 leads, unfit ",
+        "│ ip-10-0-3-23 leads, unhealthy ",
         "│ ip-10-0-1-23 ready ",
         "│ ip-10-0-2-23 ready ",
     ]

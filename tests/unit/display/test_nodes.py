@@ -73,7 +73,7 @@ def test_details_survive_the_json_of_a_verdict():
         ({}, {"cron_fault": "no-daemon"}, "no cron", NO_CRON),
         ({"reason": "crond died on web-3"}, {"cron_fault": "no-daemon"}, "no cron", "crond died on web-3"),
         ({"reason": "it has been full"}, {"cron_fault": "no-space"}, "disk full", "web-3: it has been full"),
-        ({"roles": {"default": "observer"}, "fit": False, "reason": "busy"}, {}, "unfit", "web-3: busy"),
+        ({"roles": {"default": "observer"}, "fit": False, "reason": "busy"}, {}, "unhealthy", "web-3: busy"),
     ],
 )
 def test_fault_has_a_label_and_a_sentence_that_names_the_node_once(entry, faults, label, sentence):

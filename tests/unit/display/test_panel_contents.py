@@ -57,16 +57,16 @@ def test_nodes_and_servers_match_their_recording():
 @pytest.mark.parametrize(
     ("name", "reason", "shown"),
     [
-        ("n" * 7, "its load is far too high", "its load is …"),
-        ("n" * 8, "its load is far too high", ""),
-        ("n" * 11, "a load of 12", "a load of 12"),
-        ("n" * 12, "a load of 12", ""),
+        ("n" * 3, "its load is far too high", "its load is …"),
+        ("n" * 4, "its load is far too high", ""),
+        ("n" * 7, "a load of 12", "a load of 12"),
+        ("n" * 8, "a load of 12", ""),
     ],
 )
 def test_nodes_reason_is_cut_only_if_a_few_words_remain(name, reason, shown):
     """Otherwise it is shown whole, or not at all."""
     line = text_of(panels(with_nodes({"name": name, "fit": False, "reason": reason}))).splitlines()[1]
-    assert line.partition("unfit")[2].partition("│")[0].strip() == shown
+    assert line.partition("unhealthy")[2].partition("│")[0].strip() == shown
 
 
 def test_selected_job_matches_its_recording():

@@ -257,10 +257,10 @@ async def test_number_keys_enlarge_a_panel_below_the_same_header() -> None:
             await shows(pilot, f"╭─ {key} {title} ", "cluster prod has no problems", "leader     web-1")
             assert screen(pilot).count("╭") == 1
         await pilot.press("1")
-        await shows(pilot, "lease 10s, generation 3, version 0.1.0")
+        await shows(pilot, "lease 10s, settings version 3, leader 0.1.0")
         await pilot.resize_terminal(60, 15)
         await eventually(lambda: "╭" not in screen(pilot))
-        await shows(pilot, "lease 10s, generation 3, version 0.1.0")
+        await shows(pilot, "lease 10s, settings version 3, leader 0.1.0")
 
 
 @pytest.mark.parametrize("size", [(80, 24), (140, 40), (79, 24)])

@@ -116,7 +116,7 @@ def test_election_details_rank_candidates_and_explain_ineligibility() -> None:
     assert [row("\n".join(table), str(place))[1:] for place in range(1, 8)] == [
         ["best", "200", "900ms ago", "no", "paused by root: upgrade"],
         ["web-1", "100", "900ms ago", "leads", "-"],
-        ["hot", "90", "900ms ago", "no", "unfit: load 9.0 per CPU"],
+        ["hot", "90", "900ms ago", "no", "unhealthy: load 9.0 per CPU"],
         ["cut", "80", "900ms ago", "no", "it cannot reach a majority of the Redis servers"],
         ["gone", "70", "12s ago", "no", "not seen for 12s, longer than a lease"],
         ["next", "60", "900ms ago", "yes", "-"],

@@ -31,7 +31,7 @@ def test_healthy_status_begins_with_the_election_and_has_no_term_or_build_number
         "3 nodes are ready; 3 of 3 Redis servers respond; 1 to spare",
     ]
     assert [line.split()[0] for line in lines[7:-1]] == ["JOB", "job-000"]
-    assert lines[-1] == "5 safeguards are on; lease 10s; leader 0.1.0"
+    assert lines[-1] == "5 safeguards against lost runs are on; lease 10s; leader 0.1.0"
 
 
 @pytest.mark.parametrize("size", [(80, 24), (140, 60)])

@@ -22,13 +22,17 @@ PENDING = replace(HEALTHY, is_pending=True)
     ("verdict", "severities", "headline"),
     [
         (HEALTHY, "info", "OK: cluster prod has no problems"),
-        (HEALTHY, "info warning", "WARNING: the doctor found 1 fault"),
-        (HEALTHY, "warning critical", "CRITICAL: the doctor found 2 faults"),
+        (HEALTHY, "info warning", "WARNING: the doctor reports 1 warning"),
+        (HEALTHY, "warning critical", "CRITICAL: the doctor reports 1 critical finding and 1 warning"),
         (FAILING_JOB, "info", "WARNING: cluster prod has 1 problem"),
-        (FAILING_JOB, "critical", "CRITICAL: cluster prod has 1 problem, and the doctor found 1 fault"),
-        (LEADERLESS, "warning", "CRITICAL: cluster prod has 1 problem, and the doctor found 1 fault"),
-        (PENDING, "warning", f"WARNING: the doctor found 1 fault; {PENDING_MESSAGE}"),
-        (None, "critical", "CRITICAL: the doctor found 1 fault"),
+        (
+            FAILING_JOB,
+            "critical",
+            "CRITICAL: cluster prod has 1 problem, and the doctor reports 1 critical finding",
+        ),
+        (LEADERLESS, "warning", "CRITICAL: cluster prod has 1 problem, and the doctor reports 1 warning"),
+        (PENDING, "warning", f"WARNING: the doctor reports 1 warning; {PENDING_MESSAGE}"),
+        (None, "critical", "CRITICAL: the doctor reports 1 critical finding"),
     ],
 )
 def test_first_line_has_the_worst_severity(verdict, severities, headline, is_terminal):

@@ -70,7 +70,7 @@ def test_report_groups_findings_and_sorts_by_severity() -> None:
     )
     report = format_report([info, critical, warning], ["3 instances"], is_verbose=True)
     assert format_plain(*report).splitlines() == [
-        "CRITICAL: the doctor found 2 faults",
+        "CRITICAL: the doctor reports 1 critical finding and 1 warning",
         "",
         "Redis servers",
         "  WARNING instance-b: what-warning",
@@ -85,7 +85,7 @@ def test_report_groups_findings_and_sorts_by_severity() -> None:
         "      why: why",
         "      do:  remedy",
         "",
-        "Found: 1 critical, 1 warning, 1 note. Checked: 3 instances.",
+        "Found: 1 critical finding, 1 warning, 1 note. Checked: 3 instances.",
     ]
     assert needs_attention([info, warning])
 
@@ -97,14 +97,14 @@ def test_report_abridges_notes_and_counts_crontabs() -> None:
     found.append(DoctorFinding(FindingSeverity.WARNING, "crontab-b", "what", "why", "remedy"))
     checked = list_checks(["the agent"], files, ["safeguards"], lists_crontabs=False)
     assert format_plain(*format_report(found, checked)).splitlines() == [
-        "WARNING: the doctor found 1 fault",
+        "WARNING: the doctor reports 1 warning",
         "",
         "Crontabs",
         "  WARNING crontab-b: what",
         "      why: why",
         "      do:  remedy",
         "",
-        "Notes (--verbose explains them)",
+        "Notes (for information; --verbose explains them)",
         "  crontab-a: /etc/cron.d/app0 (and 29 more)",
         "",
         "Found: 1 warning, 30 notes. Checked: the agent; safeguards; 30 crontabs.",

@@ -89,7 +89,7 @@ def test_finding_about_another_server_or_fault_stays(problem: Problem, fault: di
     (other,) = server_findings(**fault)
     text = report([problem], other)
     assert text.startswith(
-        "WARNING: cluster prod has 1 problem, and the doctor found 1 fault\n- r1 is stopped"
+        "WARNING: cluster prod has 1 problem, and the doctor reports 1 warning\n- r1 is stopped"
     )
     assert f"{other.code}: {other.what}" in text
 

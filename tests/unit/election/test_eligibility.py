@@ -15,8 +15,8 @@ ALLOWED = EligibilityChanged(allowed=True, reason="")
         (Cause.RELEASED, "why", Cause.RELEASED, ""),
         (Cause.PAUSED, "paused why", Cause.PAUSED, ""),
         (Cause.MOVED, "why", Cause.UNFIT, "why"),
-        (Cause.UNFIT, "unfit: why", Cause.UNFIT, "why"),
-        (Cause.UNGUARDED, "unfit: why", Cause.UNGUARDED, "why"),
+        (Cause.UNFIT, "unhealthy: why", Cause.UNFIT, "why"),
+        (Cause.UNGUARDED, "unhealthy: why", Cause.UNGUARDED, "why"),
     ],
 )
 def test_each_cause_is_reported_once_and_so_is_its_end(cause, reason, end_cause, unhealthy_reason) -> None:
@@ -40,5 +40,5 @@ def test_longest_lasting_cause_is_reported_until_none_is_left() -> None:
     tracker.forbid(Cause.UNFIT, "no network")
     tracker.allow(Cause.PAUSED)
     tracker.allow(Cause.UNFIT)
-    reasons = ["unfit: no disk", "paused by root", "paused by root", "unfit: no network", ""]
+    reasons = ["unhealthy: no disk", "paused by root", "paused by root", "unhealthy: no network", ""]
     assert [event.reason for event in events] == reasons

@@ -255,7 +255,7 @@ async def test_failing_watchdog_makes_node_ineligible_until_it_recovers(
     (event,) = harness.fed
     assert isinstance(event, EligibilityChanged)
     assert (event.allowed, event.cause) == (False, LeadershipEndCause.UNGUARDED)
-    assert event.reason.startswith("unfit: it cannot be ")
+    assert event.reason.startswith("unhealthy: it cannot be ")
     harness.device.fails = ""
     harness.x.tenure = None
     harness.at(1)

@@ -34,7 +34,7 @@ from tests.unit.problems.safeguard_examples import healthy_state, report_of, wit
 
 HEALTHY = healthy_state("abc")
 WEAKENED = replace(with_view(HEALTHY, lease_ms=60_000), notifiers=())
-"""Two safeguards are off by choice."""
+"""Two safeguards against lost runs are off by choice."""
 REMEDY = "leader quorum --lease 20s"
 
 
@@ -48,7 +48,7 @@ def test_status_with_two_safeguards_off_fits_80x24() -> None:
     report = report_of(WEAKENED)
     text = render(*terminal_status(Verdict(WEAKENED.view, ProblemReport("a", 0)), (), report), width=80)
     assert len(text.splitlines()) < 24
-    assert "3 safeguards are on" in text
+    assert "3 safeguards against lost runs are on" in text
     assert REMEDY in words(text)
     assert "on_trouble is not set on a, b, c" in words(text)
 
@@ -95,7 +95,7 @@ def test_doctor_notes_safeguards_that_are_off_by_choice() -> None:
     assert not needs_attention(findings)
     text = format_plain(*format_report(findings, []))
     assert REMEDY in text
-    assert "but 2 safeguards are off" in text
+    assert "but 2 safeguards against lost runs are off" in text
 
 
 def test_doctor_warns_about_the_faults_that_health_warns_about() -> None:

@@ -30,7 +30,7 @@ def test_next_step_is_allowed_once_all_nodes_and_both_majorities_are_updated() -
 def test_node_on_older_generation_blocks_next_step() -> None:
     """The message offers both remedies: update the node or forget it."""
     (message,) = blockers(*"xyzvw", a=2, b=1)
-    assert "b runs generation 1" in message
+    assert "b uses settings version 1" in message
     assert "change there" in message
     assert "leader forget b" in message
 
@@ -38,7 +38,7 @@ def test_node_on_older_generation_blocks_next_step() -> None:
 def test_quorum_change_is_blocked_if_peer_has_newer_generation() -> None:
     """Its configuration file is the newer one."""
     (message,) = blockers(*"xyzvw", a=2, b=3)
-    assert "b runs generation 3" in message
+    assert "b uses settings version 3" in message
     assert "on this node" in message
     assert "leader forget b" in message
 

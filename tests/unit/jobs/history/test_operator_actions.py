@@ -422,7 +422,7 @@ async def test_reminder_names_the_disables_without_an_end(node):
 
 async def test_reminder_of_disable_all_names_its_exceptions(node):
     """These are the jobs that were enabled since, and the lines that only ask."""
-    exceptions = "backup and the is-leader lines that only ask (poll)"
+    exceptions = "backup and the is-leader lines that only ask who leads (poll)"
     await node.result("disable", "", reason="migration")
     await node.result("enable")
     assert node.reminders() == [
