@@ -4,12 +4,14 @@
 #
 # The hooks in leader.toml move the address immediately, and a planned hand-over waits for its removal.
 # An agent that is killed or hung runs no hook. So the service checks once a second: it removes the address unless this
-# node leads, and announces it again if it does. With a lease of 10 s or more that is sooner than another node can
-# lead. A machine that was frozen keeps the address for about a second after it resumes, while its neighbours already
-# know the new location.
+# node leads, and announces it again if it does. Use a lease of 10 s or more: with a shorter one, the next leader can
+# add the address before this check has removed it here.
+# A machine that was frozen keeps the address for about a second after it resumes, while its neighbours already know the
+# new location.
 #
-# The agent's service must allow it: the package has the drop-in address.conf. It leaves the announcement to the other
-# service, up to a second later. arping comes from iputils (Debian: iputils-arping).
+# The agent's sandbox forbids changing addresses, so install the package's drop-in address.conf. Even then, a hook may
+# not announce the address to the neighbours, so the service does that, up to a second later.
+# arping comes from iputils (Debian: iputils-arping).
 set -eu
 address=$1
 interface=$2

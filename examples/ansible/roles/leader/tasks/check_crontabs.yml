@@ -1,5 +1,5 @@
 ---
-# Checks all crontabs against the new configuration, and stops before either is installed if one has a critical fault.
+# Checks all crontabs against the new configuration, and stops before either is installed if one has a critical finding.
 # Run: main.yml includes it where leader_crontabs is set
 #
 # `validate:` would check one file at a time, under a temporary name. Only as cron.d/NAME does the doctor know
@@ -38,7 +38,7 @@
         label: "{{ item.key }}"
       changed_when: false
 
-    - name: Refuse crontabs with a critical fault
+    - name: Refuse crontabs with a critical finding
       ansible.builtin.command:
         argv: "{{ ['leader', 'doctor', '--offline', '--config', 'leader.toml', '--crontab'] + leader_draft_names }}"
         chdir: "{{ leader_drafts.path }}"
