@@ -82,6 +82,9 @@ def run_groups(groups: list[Group], session: Session) -> int:
     print(f"{session.machine}\n{session.versions}\n\n{timetable(groups, quick=session.quick)}\n", flush=True)
     runs = []
     for group in groups:
+        session.versions = (
+            surroundings.versions()
+        )  # the page must tell if the code has changed since the start
         try:
             runs += run_together(group, session)
         finally:

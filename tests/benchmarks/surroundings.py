@@ -15,8 +15,8 @@ from tests.benchmarks import etcd
 
 PROJECT = Path(__file__).resolve().parents[2]
 DEPENDENCIES = ("redis", "hiredis", "msgspec", "rich", "typer")
-PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md", ":!*.svg")
-"""Git pathspecs of the measured code; other changes in the repository do not affect the results."""
+PROGRAM = ("leader", "packaging", "pyproject.toml", ":!leader/manual", ":!*.md", ":!*.svg")
+"""Git pathspecs of the measured code; docs, tests and results can change without making another version."""
 
 NO_ETCD = "no etcd"
 
