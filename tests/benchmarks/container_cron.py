@@ -11,6 +11,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
+from tests.benchmarks.lease import LEASE
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.support.replicas import Replica, replica_group
 
@@ -21,6 +22,7 @@ COMMAND = r"echo $LEADER_JOB $(date '+\%-M \%S.\%N') >> starts; seq 100; sleep 4
 def main() -> int:
     """Run the benchmark."""
     with replica_group() as group:
+        group.environment["LEADER_LEASE"] = LEASE
         leader = group.start("".join(f"* * * * * LEADER_JOB=job{n}; {COMMAND}\n" for n in range(LINES)))
         group.sleep_until(MINUTES[-1], 35)
         starts = [line.split() for line in group.lines("starts")]

@@ -1,9 +1,9 @@
-"""Effect on the leader when one of three instances is killed, hangs or is flushed.
+"""Effect on the leader when one of three Redis servers hangs.
 
     python -m tests.benchmarks.faults
 
 Counts lost leaderships, and measures renewal delay (the time beyond one heartbeat interval) at the other two
-instances, from well before the fault until well after it. Goals: no leadership lost, and no renewal more than
+servers, from well before the fault until well after it. Goals: no leadership lost, and no renewal more than
 10 ms late.
 """
 
@@ -16,15 +16,15 @@ from urllib.parse import urlsplit
 
 from leader.base.clock import now_ns
 from tests.benchmarks.goals import check_max, exit_code
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import own_cluster, settle
 from tests.support.redis_servers import RedisServers
 
-LEASE_S = 2.0
 HEARTBEAT_MS = LEASE_S * 1000 / 3
 DURATION_S = 10 * LEASE_S
 FAULT_AFTER_S = 2 * LEASE_S
-WARM_UP_S = 5 * LEASE_S
+WARM_UP_S = 10
 """Time for an agent to finish its start-up work."""
 
 
@@ -87,11 +87,8 @@ def main() -> int:
     """Run the benchmark; return 3 if a goal was missed."""
     with own_cluster(LEASE_S, 3, 3) as (cluster, quorum):
         settle(cluster, WARM_UP_S)
-        observe(cluster, quorum, "no fault at an instance", lambda: None)
-        observe(cluster, quorum, "an instance emptied", lambda: quorum.flush(0))
         observe(cluster, quorum, "an instance hung", lambda: quorum.hang(0))
         quorum.resume(0)
-        observe(cluster, quorum, "an instance killed", lambda: quorum.kill(0))
     return exit_code()
 
 

@@ -2,7 +2,7 @@
 
     python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1] [--lines 0 [--runs 0]]
 
-Three agents run at a 10 s lease, and one leads all elections. With the default sizes, an agent is compared
+Three agents run, and one leads all elections. With the default sizes, an agent is compared
 with `etcdctl lock`, and a Redis server with an etcd server. An agent with one election may take 70 MB, even
 with 500 guarded lines; CPU has no budget. `--lines` runs real cron daemons in namespaces, which needs root.
 """
@@ -15,6 +15,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.benchmarks import etcd
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.meter import measure_usage, memory
 from tests.benchmarks.nodes import in_memory
 from tests.benchmarks.peers import Peers
@@ -25,7 +26,6 @@ from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import run_job
 from tests.support.polling import until
 
-LEASE_S = 10
 MAX_RSS_MB = 70.0
 LINES_PER_FILE = 25
 NODES = "abc"

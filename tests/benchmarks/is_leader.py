@@ -19,14 +19,15 @@ from statistics import median
 
 from leader.base.clock import now_ns
 from tests.benchmarks import etcd
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.own import own_cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.installed import install, run
 from tests.support.redis_servers import RedisServers
 
-LEADER, FOLLOWER, IN_PYTHON = "on the leader", "on a follower", "on the leader, in Python"
+LEADER, FOLLOWER = "on the leader", "on a follower"
 SHELL, PYTHON = "`sh -c true`", "bare Python"
-BASELINES = {LEADER: SHELL, FOLLOWER: PYTHON, IN_PYTHON: PYTHON}
+BASELINES = {LEADER: SHELL, FOLLOWER: PYTHON}
 PROBE, MAX_PROBE_RATIO = "`health --live`", 1.2
 WARM_UP_RUNS = 5
 DISCARD_OUTPUT = (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)
@@ -54,7 +55,7 @@ def main() -> int:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="lb-")))
         programs = install(directory)
-        cluster, _ = stack.enter_context(own_cluster(10, 2, 3))
+        cluster, _ = stack.enter_context(own_cluster(LEASE_S, 2, 3))
         leader = cluster.wait_for_leader()
         (follower,) = (node for node in cluster.nodes.values() if node is not leader)
         argv = [str(programs / "leader"), "is-leader"]
@@ -63,7 +64,6 @@ def main() -> int:
         times = time_interleaved(shells, 5 * runs)
         pythons = {
             PYTHON: Command([str(programs / "python"), "-I", "-c", "pass"]),
-            IN_PYTHON: Command([str(programs / "leader-python"), "is-leader"], leader.socket_path),
             FOLLOWER: Command(argv, follower.socket_path, code=1),
             PROBE: Command([str(programs / "leader"), "health", "--live"], follower.socket_path),
         }

@@ -22,6 +22,7 @@ import psutil
 
 from leader.base.clock import now_ns
 from leader.guards.processes import adopt_orphans
+from tests.benchmarks.lease import LEASE
 from tests.benchmarks.meter import memory
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install
@@ -75,7 +76,7 @@ def main() -> int:
 def start_agent(stack: ExitStack, settings: str) -> Node:
     """Start three servers and one agent, and return it once it leads."""
     quorum, directory = stack.enter_context(quorum_of(3)), stack.enter_context(short_directory())
-    cluster = Cluster(directory, Settings(quorum.urls, "10s", more=settings), "a", quorum)
+    cluster = Cluster(directory, Settings(quorum.urls, LEASE, more=settings), "a", quorum)
     return stack.enter_context(cluster).settle()
 
 

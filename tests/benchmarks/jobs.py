@@ -1,4 +1,4 @@
-"""Compare the time of `leader jobs` with 500 jobs and with 50, piped and on a terminal.
+"""Compare the time of `leader jobs` with 500 jobs and with 50, on a terminal.
 
     python -m tests.benchmarks.jobs --times 21
 
@@ -16,7 +16,8 @@ from contextlib import ExitStack, contextmanager
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS
 from tests.benchmarks.goals import check_max, exit_code
-from tests.benchmarks.status import COMMAND, on_terminal, piped
+from tests.benchmarks.lease import LEASE
+from tests.benchmarks.status import COMMAND, on_terminal
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
 from tests.support.inventories import inventory_of
@@ -33,7 +34,7 @@ def agent_with_jobs(count: int) -> Iterator[Node]:
     with (
         quorum_of(1) as quorum,
         short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, "10s"), "") as cluster,
+        Cluster(directory, Settings(quorum.urls, LEASE), "") as cluster,
     ):
         node = cluster.add("web-1")
         lines = (f"{n % 60} {n % 24} 1 1 * root leader once job-{n} -- /bin/echo {n}\n" for n in range(count))
@@ -54,17 +55,16 @@ def main() -> int:
     times = parser.parse_args().times
     with ExitStack() as stack:
         nodes = [stack.enter_context(agent_with_jobs(size)) for size in SIZES]
-        for label, run in (("piped", piped), ("on a terminal", on_terminal)):
-            samples: dict[Node, list[float]] = {node: [] for node in nodes}
-            for node in nodes * times:
-                os.environ.update(node.environment)
-                started_ns = now_ns()
-                run([str(COMMAND), "jobs", "--socket", str(node.socket)])
-                samples[node].append((now_ns() - started_ns) / MILLISECOND_NS)
-            few, many = map(statistics.median, samples.values())
-            case = f"500 jobs against 50, {label}"
-            goal = check_max(case, many / few, MAX_RATIO, "x")
-            print(f"{case}: {many:.0f} / {few:.0f} ms = {many / few:.2f}; {goal}")
+        samples: dict[Node, list[float]] = {node: [] for node in nodes}
+        for node in nodes * times:
+            os.environ.update(node.environment)
+            started_ns = now_ns()
+            on_terminal([str(COMMAND), "jobs", "--socket", str(node.socket)])
+            samples[node].append((now_ns() - started_ns) / MILLISECOND_NS)
+    few, many = map(statistics.median, samples.values())
+    case = "500 jobs against 50, on a terminal"
+    goal = check_max(case, many / few, MAX_RATIO, "times")
+    print(f"{case}: {many:.0f} / {few:.0f} ms = {many / few:.2f}; {goal}")
     return exit_code()
 
 

@@ -2,7 +2,7 @@
 
     python -m tests.benchmarks.probes --requests 20000
 
-`ab` sends requests over TCP to a leader and a standby, from another core if there is one. Since the machine
+`ab` sends requests over TCP to a follower, from another core if there is one. Since the machine
 may be shared, the metric is requests per second of the agent's CPU time.
 """
 
@@ -18,18 +18,17 @@ from pathlib import Path
 import psutil
 
 from tests.benchmarks.goals import exit_code, record_value
+from tests.benchmarks.lease import LEASE
 from tests.support.agents import Cluster, Node, Settings
 from tests.support.ports import free_port
 from tests.support.redis_servers import RedisServers
 
-METHODS = {"GET": (), "HEAD": ("-i",), "OPTIONS": ("-m", "OPTIONS")}
 
-
-def measure(node: Node, port: int, requests: int, options: tuple[str, ...]) -> tuple[float, float]:
+def measure(node: Node, port: int, requests: int) -> tuple[float, float]:
     """Return requests per second of the agent's CPU time, and per second of wall time."""
     agent = psutil.Process(node.pid)
     before = sum(agent.cpu_times()[:2])
-    command = ["ab", "-q", "-n", str(requests), "-c", "16", *options, f"http://127.0.0.1:{port}/leader"]
+    command = ["ab", "-q", "-n", str(requests), "-c", "16", f"http://127.0.0.1:{port}/leader"]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     spent = sum(agent.cpu_times()[:2]) - before
     found = re.search(r"Requests per second: +([\d.]+)", done.stdout)
@@ -47,23 +46,20 @@ def main() -> int:
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         RedisServers(Path(directory) / "q", 3, "tcp") as quorum,
     ):
-        cluster = Cluster(Path(directory), Settings(quorum.urls, "10s"), "")
+        cluster = Cluster(Path(directory), Settings(quorum.urls, LEASE), "")
         for name, port in ports.items():
-            cluster.add(name, Settings(quorum.urls, "10s", more=f'[api]\nlisten = "127.0.0.1:{port}"'))
+            cluster.add(name, Settings(quorum.urls, LEASE, more=f'[api]\nlisten = "127.0.0.1:{port}"'))
         with cluster:
             if len(cores := sorted(os.sched_getaffinity(0))) > 1:
                 with suppress(OSError):
                     os.sched_setaffinity(0, cores[1:])
                     for node in cluster.nodes.values():
                         os.sched_setaffinity(node.pid, cores[:1])
-            leader = cluster.settle(instances=0)
-            for name, node in cluster.nodes.items():
-                role = "leader " if node is leader else "standby"
-                for method, options in METHODS.items():
-                    measure(node, ports[name], requests // 10, options)
-                    per_cpu, per_s = measure(node, ports[name], requests, options)
-                    record_value(f"{role} {method}", per_cpu, "requests per CPU second")
-                    print(f"{role} {method:7}: {per_cpu:,.0f} requests per CPU second; {per_s:,.0f}/s")
+            (follower,) = cluster.others(cluster.settle(instances=0))
+            measure(follower, ports[follower.name], requests // 10)  # warm-up
+            per_cpu, per_s = measure(follower, ports[follower.name], requests)
+    record_value("standby GET", per_cpu, "requests per CPU second")
+    print(f"{per_cpu:,.0f} requests per CPU second; {per_s:,.0f}/s")
     return exit_code()
 
 

@@ -1,7 +1,6 @@
-"""The rows of RESULTS.md: their labels, and the recorded figures that each one shows."""
+"""The sections of RESULTS.md: their rows and notes, and the recorded figures that each row shows."""
 
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from tests.benchmarks import stable
 
@@ -15,304 +14,407 @@ class PublishedRow:
     case: str
     figures: tuple[str, ...] = ("",)
     samples: str = ""
-    """The sample size, if it is neither recorded nor the step's usual one."""
-    remark: str = ""
-    """What a reader must know to judge the result."""
+    """The sample size, unless the case records its own as the figure `of`."""
 
 
-class StepMethod(NamedTuple):
-    """The lease of a step's agents, and its sample size unless a row records its own."""
+@dataclass(frozen=True, slots=True)
+class Section:
+    """A heading, its table, and the Markdown below the table."""
 
-    lease: str
-    samples: str = ""
-
-
-_IDLE = StepMethod("10 s", "3 processes, 60 s")
-METHODS = {
-    "failover-lease-2-s": StepMethod("2 s"),
-    "failover-lease-10-s": StepMethod("10 s"),
-    "failover-among-3": StepMethod("2 s"),
-    "failover-among-20": StepMethod("2 s"),
-    "recovery": StepMethod("2 s"),
-    "service-restart": StepMethod("10 s"),
-    "is-leader": StepMethod("10 s"),
-    "footprint-3-instances": _IDLE,
-    "footprint-7-instances": _IDLE,
-    "footprint-100-elections": _IDLE,
-    "footprint-500-lines": _IDLE,
-    "footprint-full-history": _IDLE,
-    "line-cost": StepMethod("10 s", "1 burst"),
-    "job-cost": StepMethod("10 s", "9 rounds of 20"),
-    "once": StepMethod("10 s", "100"),
-    "package": StepMethod("10 s", "15 rounds of 7"),
-    "ticks": StepMethod("5 s", "15 to 45 for each fault"),
-    "container-cron": StepMethod("10 s", "2 bursts"),
-    "container-log": StepMethod("10 s", "7"),
-    "deadline": StepMethod("2 s", "50"),
-    "faults": StepMethod("2 s", "20 s"),
-    "load-cores-busy": StepMethod("1, 2, 5 and 10 s", "4 clusters each, 15 min"),
-    "scale-100-and-300-nodes": StepMethod("10 s", "40 s"),
-    "served": StepMethod("10 s", "60 s"),
-    "output": StepMethod("5 s", "9"),
-    "run-log": StepMethod("4 s", "1"),
-    "screens": StepMethod("10 s", "120 s"),
-    "job-controls": StepMethod("10 s", "200 starts"),
-    "jobs": StepMethod("10 s", "21"),
-    "commands": StepMethod("10 s"),
-    "status": StepMethod("no election runs", "15"),
-    "probes": StepMethod("10 s", "20,000"),
-}
+    title: str
+    rows: tuple[PublishedRow, ...]
+    notes: str
 
 
 LATENCY, MEDIAN, RESOURCES = ("p50", "p99", "ratio"), ("p50", "ratio"), ("RSS", "CPU")
-JOB_COST = ("CPU", "PSS", "ratio")
+JOB_COST, BURST = ("CPU", "PSS", "ratio"), ("not started once", "latest start")
+IDLE_SAMPLES, JOB_COST_SAMPLES, FAULT_SAMPLES = "60 s", "9 rounds of 20", "15 to 45 for each fault"
+
 CRASH, HAND_OVER = "crash of the leader, lease {} s, 3 candidates", "planned hand-over, {} candidates"
-RECOVERY, RESTART, PAUSE = (
-    "a leader after {}, {} clients",
-    "a restart of all servers",
-    "a 2 s pause of all servers",
-)
+RECOVERY = "a leader after {}, {} clients"
+RESTART, PAUSE = "a restart of all servers", "a pause of all servers"
 PACKAGE_SIZE = "size of the package"
-PACKAGED_GUARDS = (
-    "Packaged `is-leader` on the leader",
-    "Packaged `is-leader` on a follower",
-    "Packaged `leader-once`",
-)
 DAEMON_CRASH, SAME_NODE, OTHER_NODE = "crash of a daemon", "same node", "other node"
+FULL_HISTORY = "500 guarded lines, 20 runs each"
 ONE_LOCK = "200 wait for one lock"
 LOCK_ON_TWO_NODES = "200 wait for one lock, on two nodes"
 MANY_LOCKS = "200 wait for 200 locks that another node frees together"
 MANY_LOCKS_UNWEIGHTED = f"{MANY_LOCKS}, without a CPU weight"
 ONE_PARENT = "200 wait for one parent on another node"
-ON_LEADER, ON_FOLLOWER = "on the leader", "on a follower"
-LINE_USERS = ("root", "www-data")
-CALLERS = ("called directly", "from a script", "in `sh -c`")
-OUTSIDE_CRON = "`is-leader` outside cron, {}, {}"
-CLAIMING_CALL = "Time and peak memory of a claiming call as {}, against `leader-once`"
-LINES_DUE_TOGETHER = "Missed or repeated, of 200 `is-leader` lines of {} due together, and the latest start"
+CLAIMING_CALL = "a claiming call"
+LINES_DUE_TOGETHER = "200 `is-leader` lines due together"
 REPEATED_RUNS = "Started twice under `leader-once` or `is-leader`, in all faults"
 AVOIDABLE_MISSES = "Missed under either guard, where the design allows every run"
 WORSE_FAULTS = "Faults in which `is-leader` misses more than `leader-once` beside it, beyond chance"
 UNCLAIMED_STARTS = "Started by an `is-leader` line without a claim"
 UNREPORTED_MISSES = "Missed under either guard, and not reported"
 
-COMPARISONS = (
-    PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
-    PublishedRow("Failover after a crash, 10 s lease", "failover-lease-10-s", CRASH.format(10), LATENCY),
-    PublishedRow("Planned hand-over, 3 nodes", "failover-among-3", HAND_OVER.format(3), LATENCY),
-    PublishedRow(
-        "Planned hand-over, 20 nodes",
-        "failover-among-20",
-        HAND_OVER.format(20),
-        LATENCY,
-        remark="the 20 agents share two cores, and each bystander needs 4 to 9 ms of CPU",
-    ),
-    *(
+FIGURE_FORMATS = {
+    **{name: f"{name} {{}}" for name in ("p99", "worst", "slowest probe", SAME_NODE, OTHER_NODE)},
+    "not started once": "{} missed or repeated",
+    "latest start": "last start after {}",
+    "lost leaderships": "{} leaderships lost",
+    "installed": "{} installed",
+}
+"""How to show the figures that their unit does not explain. `{}` stands for the value or its goal."""
+
+FAILOVER = Section(
+    "Failover and recovery",
+    (
+        *(
+            PublishedRow(
+                f"Failover after a crash, {lease_s} s lease",
+                f"failover-lease-{lease_s}-s",
+                CRASH.format(lease_s),
+                LATENCY,
+            )
+            for lease_s in (2, 10)
+        ),
+        *(
+            PublishedRow(
+                f"Planned hand-over, {nodes} nodes",
+                f"failover-among-{nodes}",
+                HAND_OVER.format(nodes),
+                LATENCY,
+            )
+            for nodes in (3, 20)
+        ),
+        *(
+            PublishedRow(
+                f"Time to a leader after {outage}, {nodes} nodes",
+                f"recovery-{nodes}-nodes",
+                RECOVERY.format(outage, nodes),
+                ("p50", "worst", "ratio"),
+            )
+            for outage in (RESTART, PAUSE)
+            for nodes in (3, 30)
+        ),
         PublishedRow(
-            f"Time to a leader after {outage}, {clients} nodes",
-            "recovery",
-            RECOVERY.format(outage, clients),
-            ("p50", "worst", "ratio"),
-        )
-        for outage in (RESTART, PAUSE)
-        for clients in (3, 30)
+            "Time until a crashed daemon runs again", "service-restart", DAEMON_CRASH, (SAME_NODE, OTHER_NODE)
+        ),
     ),
-    PublishedRow("A crashed daemon runs again", "service-restart", DAEMON_CRASH, (SAME_NODE, OTHER_NODE)),
-    PublishedRow("`leader is-leader` on the leader", "is-leader", "on the leader", MEDIAN),
-    PublishedRow("`leader is-leader` on a follower", "is-leader", "on a follower", MEDIAN),
-    PublishedRow("`leader health --live`", "is-leader", "`health --live`", MEDIAN),
-    PublishedRow(
-        "Memory and CPU of an idle agent", "footprint-3-instances", "1 election, 3 instances", RESOURCES
-    ),
-    PublishedRow(
-        "Memory and CPU of an idle agent, 500 lines", "footprint-500-lines", "500 guarded lines", RESOURCES
-    ),
-    PublishedRow(
-        "The same after 20 runs of each line",
-        "footprint-full-history",
-        "500 guarded lines, 20 runs each",
-        RESOURCES,
-    ),
-    PublishedRow(
-        "Size of its state directory then",
-        "footprint-full-history",
-        "500 guarded lines, 20 runs each",
-        ("disk",),
-    ),
-    PublishedRow("Memory and CPU of one server", "footprint-3-instances", "one of 3 servers", RESOURCES),
-    PublishedRow("CPU time and memory of one running job", "job-cost", "one running job", JOB_COST),
-    PublishedRow("The same with `keep_output`", "job-cost", "one running job, `keep_output`", JOB_COST),
+    """\
+- `leader` and etcd have three servers each. etcd writes to disk; the Redis servers do not. `SET NX PX` is
+  redis-py's lock on one server, polled every 100 ms. All get the same lease, except that `etcdctl elect`,
+  which is used for the hand-overs, has no option for it.
+- Failover and hand-over are timed from SIGKILL or SIGTERM to the leader's process until another node reports
+  that it leads. In a hand-over, the systems take turns. All nodes share this machine's cores, so with 20
+  nodes, the successor competes with 18 others that handle the same notification.
+- The time to a leader is measured with TLS, from the end of the outage until a client reports a leadership
+  that lasts. It is 0 if the earlier leader never gave up. The goal is three leases. A pause lasts one lease,
+  and a restart a second longer. etcd returns with its data. Redis returns empty, and an empty server does not
+  vote for one lease. An `etcdctl lock` that exits is restarted at once.
+- A daemon that has run for a minute is timed from SIGKILL until a new copy runs. For "other node", it stays
+  broken on the first. `leader run --service` covers both cases: it moves after three failed restarts.
+  `etcdctl lock` has waiters on both other nodes, and a shell loop with a 1 s delay for each case: inside
+  the lock, which never moves the daemon, or around it, which moves it at every crash.""",
 )
-OTHERS = (
-    PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
-    PublishedRow(
-        "Size of the deb, and of its installation", "package", PACKAGE_SIZE, ("file", "installed"), "1"
-    ),
-    *(PublishedRow(case, "package", case, ("time",)) for case in PACKAGED_GUARDS),
-    *(
-        PublishedRow(case, "line-cost", case, ("time", "time ratio"))
-        for role in (ON_LEADER, ON_FOLLOWER)
-        for case in (OUTSIDE_CRON.format(role, caller) for caller in CALLERS)
-    ),
-    *(
-        PublishedRow(case, "line-cost", case, ("time", "time ratio", "RSS", "memory ratio"))
-        for case in map(CLAIMING_CALL.format, LINE_USERS)
-    ),
-    *(
-        PublishedRow(case, "line-cost", case, ("not started once", "latest start"))
-        for case in map(LINES_DUE_TOGETHER.format, LINE_USERS)
-    ),
-    *(
-        PublishedRow(case, "ticks", case)
-        for case in (REPEATED_RUNS, AVOIDABLE_MISSES, WORSE_FAULTS, UNREPORTED_MISSES, UNCLAIMED_STARTS)
-    ),
-    PublishedRow(
-        "Jobs missed or repeated, of 200 due in one second",
-        "once",
-        "of 200 jobs, not started once",
-        samples="1 burst",
-    ),
-    PublishedRow(
-        "The same for 200 lines under `leader cron` in two replicas, and the latest start",
-        "container-cron",
-        "200 lines due together",
-        ("not started once", "latest start"),
-    ),
-    PublishedRow(
-        "Peak memory of `leader cron` then, beside its agent",
-        "container-cron",
-        "the scheduler",
-        ("RSS", "ratio"),
-    ),
-    PublishedRow("Memory of each of its running calls", "container-cron", "a running call", ("PSS",)),
-    *(
+GUARDS = Section(
+    "Cost of a guard",
+    (
+        PublishedRow("`leader is-leader` outside cron, on the leader", "is-leader", "on the leader", MEDIAN),
+        PublishedRow("`leader is-leader` outside cron, on a follower", "is-leader", "on a follower", MEDIAN),
+        PublishedRow("`leader health --live`", "is-leader", "`health --live`", MEDIAN),
         PublishedRow(
-            f"200,000 {case} under `leader cron --log json`", "container-log", case, ("time", "ratio")
-        )
-        for case in ("plain lines", "JSON lines")
-    ),
-    PublishedRow(
-        "Peak memory of `leader cron` meanwhile", "container-log", "the logging scheduler", ("RSS",)
-    ),
-    PublishedRow(
-        "Latest end of a job that ignores SIGTERM, relative to the lease deadline",
-        "deadline",
-        "a stubborn job is gone after the deadline",
-    ),
-    PublishedRow(
-        "Longest renewal delay while one server hangs", "faults", "an instance hung: the latest renewal"
-    ),
-    PublishedRow(
-        "Shortest lease not lost in one run under CPU, disk and network stress",
-        "load-cores-busy",
-        stable.CASE,
-        (stable.LEASE,),
-        remark="of two runs with 0.8.0, one lost 79 leaderships at 2 s, and only 5 s held in both",
-    ),
-    PublishedRow(
-        "Memory and CPU of an idle agent, 7 servers",
-        "footprint-7-instances",
-        "1 election, 7 instances",
-        RESOURCES,
-    ),
-    PublishedRow(
-        "Memory and CPU of an idle agent, 100 elections",
-        "footprint-100-elections",
-        "100 elections, 3 instances",
-        RESOURCES,
-    ),
-    PublishedRow(
-        "CPU of one server, 300 agents",
-        "scale-100-and-300-nodes",
-        "300 nodes, 1 election, 5 instances: steady",
-        ("CPU of an instance",),
-    ),
-    PublishedRow(
-        "CPU of one server, 1,000 emulated agents",
-        "served",
-        "1,000 nodes, as one server has them",
-        ("CPU of it",),
-    ),
-    *(
+            "Time until `leader is-leader &&` starts a cron job",
+            "line-cost",
+            CLAIMING_CALL,
+            ("time", "time ratio"),
+        ),
         PublishedRow(
-            f"200 MB of {content} with `keep_output`, against the plain shell",
-            "output",
-            f"200 MB of {content}, relative to the shell",
-        )
-        for content in ("text", "zeros")
-    ),
-    *(
+            "Peak memory of `leader is-leader &&` in a cron job",
+            "line-cost",
+            CLAIMING_CALL,
+            ("RSS", "memory ratio"),
+        ),
         PublishedRow(
-            f"`leader-once` with `log_output` and {output}, against a run without that setting",
+            "Delay that `leader once` adds to a job",
+            "once",
+            "a job starts later than alone (median)",
+            samples="100",
+        ),
+        *(
+            PublishedRow(
+                f"CPU time and memory of one job under `leader-once`{label}",
+                "job-cost",
+                f"one running job{case}",
+                JOB_COST,
+                JOB_COST_SAMPLES,
+            )
+            for label, case in (("", ""), (" with `keep_output`", ", `keep_output`"))
+        ),
+    ),
+    """\
+- Outside cron, `is-leader` only asks who leads. On the leader, a shell script reads the answer from local
+  files; a follower starts Python. `etcdctl get` and `redis-cli get` query a server.
+- In a crontab line, `is-leader` also records the run on the Redis servers, so that no other node starts it.
+  It takes turns with `leader-once` under Debian's cron, as the user `www-data`. Each is timed from its call
+  until its job starts, and its memory is that of its largest process.
+- A job's CPU time and memory cover all its processes from start to exit, without the agent. That memory is
+  the proportional set size, in which 20 running jobs share their common pages.""",
+)
+FOOTPRINT = Section(
+    "Memory, CPU and disk space",
+    (
+        *(
+            PublishedRow(f"Memory and CPU of {label}", f"footprint-{step}", case, RESOURCES, IDLE_SAMPLES)
+            for label, step, case in (
+                ("an idle agent", "3-instances", "1 election, 3 instances"),
+                ("an idle agent with 7 servers", "7-instances", "1 election, 7 instances"),
+                ("an idle agent with 100 elections", "100-elections", "100 elections, 3 instances"),
+                ("an idle agent with 500 jobs that have not run yet", "500-lines", "500 guarded lines"),
+                ("an idle agent with 500 jobs of 20 runs each", "full-history", FULL_HISTORY),
+                ("one server with 3 agents", "3-instances", "one of 3 servers"),
+            )
+        ),
+        PublishedRow(
+            "CPU of one of 5 servers with 300 agents",
+            "scale",
+            "300 nodes, 1 election, 5 instances: steady",
+            ("CPU of an instance", "lost leaderships"),
+            "40 s",
+        ),
+        PublishedRow(
+            "CPU of one of 5 servers with 1,000 emulated agents",
+            "served",
+            "1,000 nodes, as one server has them",
+            ("CPU of it",),
+            "60 s",
+        ),
+        PublishedRow(
+            "Size of the state directory with 500 jobs of 20 runs each",
+            "footprint-full-history",
+            FULL_HISTORY,
+            ("disk",),
+            "1",
+        ),
+        PublishedRow("Size of the deb", "package", PACKAGE_SIZE, ("file", "installed"), "1"),
+    ),
+    """\
+- An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. In a cluster of three
+  agents, each figure is the highest of the processes. On a busy virtualization host, all idle CPU figures can
+  be several times as high, so compare them within a row.
+- Every agent sends three heartbeats per lease to each server, so a longer lease lowers the servers' load.""",
+)
+MANY_JOBS = Section(
+    "Many jobs at once",
+    (
+        PublishedRow(
+            "200 `leader is-leader &&` lines due together, on one node",
+            "line-cost",
+            LINES_DUE_TOGETHER,
+            BURST,
+            "1 burst",
+        ),
+        PublishedRow(
+            "Runs missed or repeated when three nodes each call `leader once` for 200 jobs together",
+            "once",
+            "of 200 jobs, not started once",
+            samples="1 burst",
+        ),
+        *(
+            PublishedRow(label, "container-cron", case, figures, "2 bursts")
+            for label, case, figures in (
+                (
+                    "200 lines due together under `leader cron`, in two replicas",
+                    "200 lines due together",
+                    BURST,
+                ),
+                (
+                    "Peak memory of the scheduler of `leader cron` with 200 running jobs",
+                    "the scheduler",
+                    ("RSS", "ratio"),
+                ),
+                ("Memory that `leader cron` needs for each running job", "a running call", ("PSS",)),
+            )
+        ),
+        *(
+            PublishedRow(
+                f"Delay of a start when 200 jobs wait {label}",
+                "job-controls",
+                case,
+                ("p50", "worst", "slowest probe"),
+                "200 starts",
+            )
+            for label, case in (
+                ("for one lock on one node", ONE_LOCK),
+                ("for one lock on two nodes", LOCK_ON_TWO_NODES),
+                ("for one parent job on another node", ONE_PARENT),
+                ("for 200 locks that another node frees together", MANY_LOCKS),
+                (
+                    "for 200 locks that another node frees together, without `CPUWeight`",
+                    MANY_LOCKS_UNWEIGHTED,
+                ),
+            )
+        ),
+    ),
+    """\
+- The last start counts from the due time. For the `is-leader` lines, it includes the second that Debian's
+  cron itself waits.
+- The [waiting jobs](../../leader/manual/guide/job-controls.md) are among 2,000, and are called 20 at a time.
+  The delay runs from the end of the awaited command to the start of the next. A probe is a request to an
+  agent's `/livez`. Each agent has its systemd unit's `CPUWeight` against the jobs. Without it, agents and
+  jobs share one control group, as in a container.""",
+)
+FAULTS = Section(
+    "Faults and stress",
+    (
+        *(
+            PublishedRow(label, "ticks", case, samples=FAULT_SAMPLES)
+            for label, case in (
+                ("Runs that `leader-once` or `is-leader` started twice under faults", REPEATED_RUNS),
+                ("Runs that a guard missed under faults, and that were not reported", UNREPORTED_MISSES),
+                ("Runs that a guard missed under faults that should cost no run", AVOIDABLE_MISSES),
+                (
+                    "Faults in which `is-leader` missed significantly more runs than `leader-once`",
+                    WORSE_FAULTS,
+                ),
+                (
+                    "Runs that an `is-leader` line started under faults without recording them",
+                    UNCLAIMED_STARTS,
+                ),
+            )
+        ),
+        PublishedRow(
+            "Latest end of a job that ignores SIGTERM, relative to the end of a 2 s lease",
+            "deadline",
+            "a stubborn job is gone after the deadline",
+            samples="50",
+        ),
+        *(
+            PublishedRow(
+                f"{label} while one of three servers hangs",
+                "faults",
+                f"an instance hung: {case}",
+                samples="10 leases",
+            )
+            for label, case in (
+                ("Longest delay of a lease renewal", "the latest renewal"),
+                ("Leaderships lost", "leaderships lost"),
+            )
+        ),
+        PublishedRow(
+            "Shortest lease at which no leadership was lost under stress, of 1, 2, 5 and 10 s",
+            "load-cores-busy",
+            stable.CASE,
+            (stable.LEASE,),
+            "15 min",
+        ),
+    ),
+    """\
+- [FAULT_RUNS.md](FAULT_RUNS.md) lists the faults. Only two of them may cost a run: the loss of the majority
+  of servers, and the death of a whole machine while it records a start.
+- The job that ignores SIGTERM runs under `leader run`, and all servers hang. A negative time means that all
+  its processes were gone before the lease ended.
+- The stress is busy cores, a busy disk, one server slowed to 200 ms, and 1 % of packets lost. Each kind has
+  one cluster for each lease, and all 48 agents and 48 servers compete for the same cores. So the shortest
+  lease depends on the machine and on chance, and is no recommendation.""",
+)
+RUN_LOG = Section(
+    "Output and the run log",
+    (
+        *(
+            PublishedRow(
+                f"Time of a job that prints 200 MB of {content}, with `keep_output` against a plain shell",
+                "output",
+                f"200 MB of {content}, relative to the shell",
+                samples="9",
+            )
+            for content in ("text", "zeros")
+        ),
+        *(
+            PublishedRow(
+                f"Time of `leader-once` for a job with {output}, with `log_output` against without",
+                "run-log",
+                f"`leader-once` with {output}",
+                ("time ratio",),
+                "100",
+            )
+            for output in ("no output", "1 kB of output", "170 kB of output")
+        ),
+        *(
+            PublishedRow(label, "run-log", f"{table} of 50 minutely jobs", ("file", "minutely"), "1")
+            for label, table in (
+                ("Size of a full run log, and how long it keeps the successes of 50 minutely jobs", "runs"),
+                (
+                    "Size of a full output log, and how long it keeps 1 kB from each of 50 minutely jobs",
+                    "outputs",
+                ),
+            )
+        ),
+        PublishedRow(
+            "Extra memory of an agent with full logs",
             "run-log",
-            f"`leader-once` with {output}",
-            ("time ratio",),
-            "100",
-        )
-        for output in ("no output", "1 kB of output", "170 kB of output")
-    ),
-    PublishedRow(
-        "Extra memory of an agent with a full run log",
-        "run-log",
-        "agent with a full log, after queries and trimming",
-        ("extra RSS",),
-    ),
-    PublishedRow(
-        "`leader job runs` then, against `leader jobs`",
-        "run-log",
-        "`leader job runs`, against `leader jobs`",
-        ("time", "time ratio"),
-        "20",
-    ),
-    PublishedRow("A new node copies that log", "run-log", "a new node copies a full log", ("time",)),
-    *(
+            "agent with a full log, after queries and trimming",
+            ("extra RSS",),
+            "1",
+        ),
         PublishedRow(
-            f"CPU of `leader top` with 2,000 jobs, {case}",
-            "screens",
-            f"`leader top` with 2,000 jobs, {case}",
-            ("CPU",),
-        )
-        for case in ("idle", "5 runs a second")
-    ),
-    *(
+            "`leader job runs` with a full run log, against `leader jobs`",
+            "run-log",
+            "`leader job runs`, against `leader jobs`",
+            ("time", "time ratio"),
+            "20",
+        ),
         PublishedRow(
-            f"The agent's response to a probe with 2,000 jobs, a full run log and {case}",
-            "screens",
-            f"a probe with 2,000 jobs and {case}",
-            ("worst",),
-            samples,
-        )
-        for case, samples in (("`leader top`", "60 s"), ("the page", "120 s"))
+            "Time until a new node has copied a full run log",
+            "run-log",
+            "a new node copies a full log",
+            ("time",),
+            "1",
+        ),
     ),
-    PublishedRow(
-        "The agent's memory in the second case",
-        "screens",
-        "a probe with 2,000 jobs and the page",
-        ("RSS",),
-        "1",
-    ),
-    *(
-        PublishedRow(
-            f"Delay of a start with 2,000 jobs, of which {case}",
-            "job-controls",
-            case,
-            ("p50", "worst", "slowest probe"),
-        )
-        for case in (ONE_LOCK, LOCK_ON_TWO_NODES, ONE_PARENT, MANY_LOCKS, MANY_LOCKS_UNWEIGHTED)
-    ),
-    PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
-    PublishedRow("The same in a pipe", "jobs", "500 jobs against 50, piped"),
-    PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
-    PublishedRow(
-        "The same with generated data for 50 elections and 200 nodes", "status", "50 x 200 on a terminal"
-    ),
-    PublishedRow("The same in a pipe", "status", "50 x 200 piped"),
-    PublishedRow(
-        "Time for which the web page blocks the agent at that size",
-        "status",
-        "50 x 200: nodes and the page on the agent's loop",
-    ),
-    PublishedRow("`leader config check`", "commands", "leader config check", MEDIAN),
-    PublishedRow("`leader job enable`", "commands", "leader job enable job0", MEDIAN),
-    PublishedRow("Load balancer probes (`GET /leader`) on a follower", "probes", "standby GET"),
+    """\
+- The logs are filled with generated runs. The job that takes most room loses its oldest runs first, so rarer
+  jobs and failures are kept for longer than the minutely successes.
+- The cluster with `log_output` has full logs. It takes turns with one that has only `keep_output` and new
+  logs, which is also the baseline for the extra memory.""",
 )
+SCREENS = Section(
+    "Screens and probes",
+    (
+        PublishedRow(
+            "`leader status` with 50 elections and 200 nodes",
+            "status",
+            "50 x 200 on a terminal",
+            samples="15",
+        ),
+        PublishedRow(
+            "Time of `leader jobs` with 500 jobs, against 50 jobs",
+            "jobs",
+            "500 jobs against 50, on a terminal",
+            samples="21",
+        ),
+        PublishedRow(
+            "CPU of an idle `leader top` with 2,000 jobs",
+            "screens",
+            "`leader top` with 2,000 jobs, idle",
+            ("CPU",),
+        ),
+        *(
+            PublishedRow(
+                f"Response to a probe while {screen} shows 2,000 jobs",
+                "screens",
+                f"a probe with 2,000 jobs and {case}",
+                ("worst",),
+            )
+            for screen, case in (("`leader top`", "`leader top`"), ("the web page", "the page"))
+        ),
+        PublishedRow(
+            "Memory of an agent while the web page shows 2,000 jobs",
+            "screens",
+            "a probe with 2,000 jobs and the page",
+            ("RSS",),
+        ),
+        PublishedRow(
+            "Load balancer probes (`GET /leader`) on a follower", "probes", "standby GET", samples="20,000"
+        ),
+    ),
+    """\
+- The commands run on a terminal, and are timed as whole processes. `leader status` reads generated data from
+  a fake agent.
+- The 2,000 jobs have ten runs each in the job history, and a full run log. The web page's overview and one
+  job's page are reloaded up to five times a second.""",
+)
+SECTIONS = (FAILOVER, GUARDS, FOOTPRINT, MANY_JOBS, FAULTS, RUN_LOG, SCREENS)
+PUBLISHED_ROWS = tuple(*section.rows for section in SECTIONS)

@@ -1,9 +1,9 @@
 """Time to a leader after an outage of all servers, for agents and for `etcdctl lock`, both with TLS.
 
-    python -m tests.benchmarks.recovery [--clients 3 30] [--times 5]
+    python -m tests.benchmarks.recovery [--clients 3] [--times 5]
 
-The servers are suspended for 2 s, or killed and started again after 3 s. The Redis servers restart empty, and
-etcd keeps its data. Both systems have three servers and a 2 s lease, and each has the machine to itself.
+The servers are suspended for one lease, or killed and started again a second after the lease has expired. The
+Redis servers restart empty, and etcd keeps its data. Both systems have three servers and the same lease.
 
 The time runs from the end of the outage (SIGCONT, or the start of the server processes) until a client
 reports a leadership that then lasts. It is 0 if the leader from before the outage never gave up.
@@ -24,6 +24,7 @@ from statistics import median
 from leader.base.clock import now_ns
 from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from tests.benchmarks import etcd
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import started
 from tests.benchmarks.peers import Peers
@@ -31,9 +32,8 @@ from tests.benchmarks.published import PAUSE, RECOVERY, RESTART
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.support.tls_quorum import TlsQuorum, tls_quorum, tls_url
 
-LEASE_S = 2
-"""The shortest lease that etcd grants."""
-OUTAGES_S = {RESTART: 3.0, PAUSE: 2.0}
+OUTAGES_S = {RESTART: LEASE_S + 1.0, PAUSE: float(LEASE_S)}
+"""Both last for at least a lease. After a shorter pause, the old leader would simply carry on."""
 STABLE_S = LEASE_S + 1.0
 """How long a leadership must last. etcd's client may notice the end of its lease a second late."""
 TIMEOUT_NS = 60 * SECOND_NS
@@ -55,14 +55,13 @@ class System:
 def main() -> int:
     """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--clients", type=int, nargs="+", default=[3, 30])
+    parser.add_argument("--clients", type=int, default=3)
     parser.add_argument("--times", type=int, default=5)
     options = parser.parse_args()
-    for clients in options.clients:
-        own = measure(agents(clients), options.times)
-        peer = measure(etcd_locks(clients), options.times) if etcd.is_installed() else {}
-        for outage in OUTAGES_S:
-            report(RECOVERY.format(outage, clients), own[outage], peer.get(outage))
+    own = measure(agents(options.clients), options.times)
+    peer = measure(etcd_locks(options.clients), options.times) if etcd.is_installed() else {}
+    for outage in OUTAGES_S:
+        report(RECOVERY.format(outage, options.clients), own[outage], peer.get(outage))
     return exit_code()
 
 

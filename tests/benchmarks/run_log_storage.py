@@ -2,13 +2,12 @@
 
 The agent's own code writes and trims them, in one transaction for each minute. There are minutely jobs, of
 whose runs 1 % fail, and an hourly and a daily job. To save time, minutely successes are generated only for
-the end of the period: still several times as many as the file holds.
+the end of the period.
 """
 
 import asyncio
 import random
 import sqlite3
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -27,12 +26,9 @@ from tests.benchmarks.rows import OWN, Figure, report_row
 MINUTES = 30 * 24 * 60
 MAX_FILE_MIB = 64
 OUTPUT = b"x" * 999 + b"\n"
-KINDS = {
-    "daily": "job = 'daily:default'",
-    "hourly": "job = 'hourly:default'",
-    "failures": "is_failure",
-    "minutely": "job GLOB 'report-*' AND NOT is_failure",
-}
+MINUTELY_SUCCESSES = "job GLOB 'report-*' AND NOT is_failure"
+GENERATED_OUTPUTS, GENERATED_RUNS = 60_000, run_table.MAX_RUNS * 11 // 10
+"""The number of minutely successes for each file. Both are more than the file holds."""
 RANDOM = random.Random(1)
 
 
@@ -82,46 +78,39 @@ def count_rows(path: Path, table: str) -> int:
         return db.execute(f"SELECT count(*) FROM {table}").fetchone()[0]  # noqa: S608 - a constant
 
 
-def kept_days(db: Connection, condition: str, end_ms: int) -> float:
-    """Return the days for which all shares that match a condition are complete."""
-    query = f"SELECT max(trimmed_ms) FROM shares WHERE {condition}"  # noqa: S608 - a constant
+def kept_days(db: Connection, end_ms: int) -> float:
+    """Return the days for which the successes of every minutely job are complete."""
+    query = f"SELECT max(trimmed_ms) FROM shares WHERE {MINUTELY_SUCCESSES}"  # noqa: S608 - a constant
     return min(end_ms - db.execute(query).fetchone()[0], MINUTES * MINUTE_MS) / DAY_MS
 
 
 def fill(database: LogDatabase, table: str, add: Callable[..., None], jobs: int, max_successes: int) -> None:
-    """Write all runs, and report the file's peak size and what it keeps."""
-    end_ms, peak_mib, longest_s = wall_ms(), 0.0, 0.0
+    """Write all runs, and report the file's size and what it keeps."""
+    end_ms = wall_ms()
     # The connection has the agent's settings. A thread for each transaction would only add time.
     with closing(asyncio.run(database.call(lambda db: db))) as db:
         for runs in filter(None, runs_by_minute(jobs, max_successes, end_ms)):
-            started_s = time.process_time()
             with db:
                 add(db, runs)
-            longest_s = max(longest_s, time.process_time() - started_s)
-            peak_mib = max(peak_mib, size_mib(database.path, "-wal"))
-        kept = [Figure(kind, kept_days(db, condition, end_ms), "days") for kind, condition in KINDS.items()]
-    rows = count_rows(database.path, table)
+        days = kept_days(db, end_ms)
     figures = (
         Figure("file", size_mib(database.path), "MiB", most=MAX_FILE_MIB),
-        Figure("peak with WAL", peak_mib, "MiB"),
-        Figure("rows", rows, ""),
-        Figure("CPU of the longest transaction", longest_s * 1000, "ms"),
-        *kept,
+        Figure("minutely", days, "days"),
     )
     report_row(
         f"{table} of {jobs} minutely jobs", OWN, figures, f"the last {max_successes:,} minutely successes"
     )
 
 
-def create_full_logs(directory: Path, jobs: int, *, quick: bool) -> None:
+def create_full_logs(directory: Path, jobs: int) -> None:
     """Create and measure the files `runs` and `output` in a new directory."""
     directory.mkdir()
     runs, outputs = (
         LogDatabase(directory / "runs", run_table.SCHEMA),
         LogDatabase(directory / "output", output_table.SCHEMA),
     )
-    fill(outputs, "outputs", add_outputs, jobs, 60_000 if quick else 200_000)
-    fill(runs, "runs", run_table.add, jobs, run_table.MAX_RUNS if quick else 50 * MINUTES)
+    fill(outputs, "outputs", add_outputs, jobs, GENERATED_OUTPUTS)
+    fill(runs, "runs", run_table.add, jobs, GENERATED_RUNS)
 
 
 def top_up(path: Path) -> None:

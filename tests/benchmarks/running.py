@@ -16,6 +16,7 @@ from pathlib import Path
 from leader.base.clock import now_ns, utc_iso, wall_ms
 from leader.guards.processes import kill_all
 from tests.benchmarks import surroundings
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.plan import GRACE_S, Group, Step
 from tests.benchmarks.results import as_lines, path_of, save_step
 from tests.benchmarks.rows import OWN, RECORD, Row, print_progress
@@ -102,6 +103,7 @@ class StepProcess:
             self._beside,
             self._session.machine,
             self._session.versions,
+            LEASE_S,
         )
         rows = self._rows.read_text(encoding="utf-8")
         rows += "" if run.is_complete else as_lines((self._failure(),))

@@ -1,4 +1,4 @@
-"""Metadata of a step's run: start time, duration, concurrent steps, machine and versions."""
+"""Metadata of a step's run: start time, duration, concurrent steps, machine, versions and lease."""
 
 from dataclasses import dataclass
 from typing import Any, Self
@@ -20,6 +20,8 @@ class Run:
     beside: tuple[str, ...]
     machine: str
     versions: str
+    lease_s: int
+    """The lease of all measurements whose rows name none."""
 
     @property
     def is_complete(self) -> bool:

@@ -1,10 +1,10 @@
-"""Load of many real agents on one server of the quorum, at a 10 s lease.
+"""Load of many real agents on one server of the quorum.
 
-    python -m tests.benchmarks.scale --nodes 100 300 [--quick]
+    python -m tests.benchmarks.scale [--nodes 300] [--quick]
 
 The agents and their connections are real, but many share a process. Goals: in steady state a server uses
-under 5 % of a core, and no leadership is lost. Two cores cannot run a thousand agents at this lease, so
-`served` emulates them.
+under 5 % of a core, and no leadership is lost. Two cores cannot run a thousand agents, so `served`
+emulates them.
 """
 
 import argparse
@@ -13,23 +13,23 @@ import sys
 from contextlib import ExitStack
 
 from tests.benchmarks.crowds import start_agent_pool
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.meter import measure_usage
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.support.agents import quorum_of
 
-LEASE_S, INSTANCES = 10, 5
+INSTANCES = 5
 MAX_CPU_PERCENT = 5.0
-START_TIMEOUT_S = 12 * LEASE_S
+START_TIMEOUT_S, DURATION_S = 120, 40
 
 
 def main() -> int:
     """Run the benchmark; return 3 if a goal was missed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true")
-    parser.add_argument("--nodes", type=int, nargs="+", default=[3])
+    parser.add_argument("--nodes", type=int, default=300)
     options = parser.parse_args()
-    for nodes in options.nodes:
-        measure(nodes, 5 if options.quick else 4 * LEASE_S)
+    measure(options.nodes, 5 if options.quick else DURATION_S)
     return exit_code()
 
 

@@ -1,4 +1,4 @@
-"""Load of a thousand nodes on one server of the quorum, at a 10 s lease.
+"""Load of a thousand nodes on one server of the quorum.
 
     python -m tests.benchmarks.served [--nodes 1000] [--seconds 60]
 
@@ -29,13 +29,13 @@ from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
 from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.meter import measure_usage
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.own import started
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.support.redis_servers import RedisServers
 
-LEASE_S = 10
 HEARTBEAT_S = LEASE_S / 3
 JOIN_PERIOD_S = 20
 SERVERS = 5

@@ -2,7 +2,7 @@
 
     python -m tests.benchmarks.service_restart [--times 10]
 
-Both get three nodes, three servers, a 10 s lease and the same daemon, and are timed in rotation: from SIGKILL
+Both get three nodes, three servers, the same lease and daemon, and are timed in rotation: from SIGKILL
 to the daemon until a new copy reports that it runs. Each sample has its own election or lock, and its daemon
 has run for a minute, so that no backoff applies. The daemon starts again on the same node, or else stays
 broken there and has to move. `etcdctl lock` restarts nothing, so each case gets the shell loop that suits it.
@@ -25,12 +25,12 @@ from leader.base.durations import MILLISECOND_NS, SECOND_NS
 from leader.base.process_group import KillOnExitProcessGroup
 from leader.guards.restart_policy import STABLE_NS
 from tests.benchmarks import etcd, surroundings
+from tests.benchmarks.lease import LEASE_S
 from tests.benchmarks.precedence import describe_priority, realtime_priority
 from tests.benchmarks.published import DAEMON_CRASH, OTHER_NODE, SAME_NODE
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 
-LEASE_S = 10
 NODES = "abc"
 TIMEOUT_S = 120.0
 DAEMON = '[ -e "$1/broken-$2" ] && exit 1; echo "$2 $$" > "$1/starts"; exec sleep infinity'

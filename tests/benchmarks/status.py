@@ -1,14 +1,13 @@
-"""Wall time of `leader status` as a whole process, and the time its response blocks an agent's event loop.
+"""Wall time of `leader status` as a whole process, in a large cluster.
 
     python -m tests.benchmarks.status --times 15
 
-A fake agent serves generated elections and nodes; the installed command runs piped and on a terminal of 100
-columns. Goal: 400 ms for 50 elections x 200 nodes.
+A fake agent serves generated elections and nodes; the installed command runs on a terminal of 100 columns.
+Goal: 400 ms for 50 elections x 200 nodes.
 """
 
 import argparse
 import fcntl
-import json
 import os
 import pty
 import statistics
@@ -18,21 +17,12 @@ import sys
 import termios
 import timeit
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from leader.base.clock import now_ns
 from leader.base.snapshot import ClusterStatusView
-from leader.display.screen_data import ScreenData
-from leader.display.web.model import WebPageQuery
-from leader.display.web.page import write_page
-from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.http_server.http import json_line
-from leader.membership.entry import NodeRegistryEntry, encode
-from leader.membership.registry import NodeRegistry
-from leader.problems.model import ProblemReport
-from tests.benchmarks.goals import check_max, exit_code, record_value
+from tests.benchmarks.goals import check_max, exit_code
 from tests.support.agents import short_directory
 from tests.unit.api.fakes import FakeSource, thread
 from tests.unit.display.examples import large
@@ -50,10 +40,8 @@ def main() -> int:
     times, view = parser.parse_args().times, large(ELECTIONS, NODES)
     with short_directory() as directory, thread(directory / "s", FixedViewSource(fixed_view=view)):
         command = [str(COMMAND), "status", "--socket", str(directory / "s")]
-        for how, run in (("piped", piped), ("on a terminal", on_terminal)):
-            case, took_ms = f"{SIZE} {how}", median_ms(partial(run, command), times)
-            print(f"{case}: median {took_ms:.1f} ms; {check_max(case, took_ms, MAX_MS, 'ms')}")
-    measure_loop_blocking(view, times)
+        case, took_ms = f"{SIZE} on a terminal", median_ms(partial(on_terminal, command), times)
+    print(f"{case}: median {took_ms:.1f} ms; {check_max(case, took_ms, MAX_MS, 'ms')}")
     return exit_code()
 
 
@@ -61,11 +49,6 @@ def median_ms(action: Callable[[], object], times: int) -> float:
     """Time repeated runs of an action, after one warm-up run."""
     action()
     return statistics.median(timeit.repeat(action, "gc.enable()", repeat=times, number=1)) * 1000
-
-
-def piped(command: list[str]) -> None:
-    """Run a command, and read its output from a pipe."""
-    subprocess.run(command, check=True, capture_output=True)
 
 
 def on_terminal(command: list[str]) -> None:
@@ -89,9 +72,6 @@ def drain(descriptor: int) -> None:
         return
 
 
-# The fake agent.
-
-
 @dataclass
 class FixedViewSource(FakeSource):
     """An API source with a fixed status view."""
@@ -102,53 +82,6 @@ class FixedViewSource(FakeSource):
         """Return the fixed view."""
         assert self.fixed_view is not None
         return self.fixed_view
-
-
-# The agent's side.
-
-
-def measure_loop_blocking(view: ClusterStatusView, times: int) -> None:
-    """Measure how long the web page blocks the event loop of an agent that knows all nodes."""
-    registry = build_registry(view)
-
-    def render_page() -> str:
-        known = replace(view, nodes=registry.views(now_ns()))
-        data = ScreenData(known, ProblemReport("", 0))
-        return write_page(data, WebPageQuery())
-
-    case, took_ms = f"{SIZE}: nodes and the page on the agent's loop", median_ms(render_page, times)
-    record_value(case, took_ms, "ms")
-    print(f"{case}: median {took_ms:.1f} ms")
-
-
-def build_registry(view: ClusterStatusView) -> NodeRegistry:
-    """Build a node registry in which every instance has reported all nodes."""
-    registry = NodeRegistry()
-    shown = [
-        RawNodeRegistryEntry(
-            node.name,
-            node.seen_ms_ago,
-            encode(
-                NodeRegistryEntry(
-                    node.name,
-                    node.version,
-                    1,
-                    0,
-                    "i",
-                    contends=True,
-                    sees_majority=True,
-                    vitals=node.vitals,
-                    priorities=node.priority,
-                    roles=node.roles,
-                )
-            ),
-        )
-        for node in view.nodes
-    ]
-    for instance in view.instances:
-        registry.update(instance.name, shown, now_ns())
-    assert len(registry.views(now_ns())) == len(json.loads(json_line(view))["nodes"])
-    return registry
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ miss is reported. Where both are due, `is-leader &&` misses no more than `leader
 
 import argparse
 import os
+import re
 import shutil
 import sys
 from collections import Counter
@@ -26,12 +27,14 @@ from tests.benchmarks.published import (
     WORSE_FAULTS,
 )
 from tests.benchmarks.rows import Figure, Row, part, record
+from tests.benchmarks.runs import Run
 from tests.benchmarks.ticks_cron import RunOutcome, measure
 from tests.benchmarks.ticks_faults import FAULTS, IS_LEADER, LOCK, NO_FAULT, ONCE
 
 COLUMNS = {ONCE: "`leader-once`", IS_LEADER: "`leader is-leader &&`", LOCK: "Redis lock"}
 SIGNIFICANCE = 0.05
 """A difference is beyond chance if equally good guards would show it less often than this."""
+GENERATED_TEXT = re.compile(r"(?<=<!-- written by `make bench` -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 
 def count_outcomes(outcomes: Sequence[RunOutcome]) -> tuple[Figure, ...]:
@@ -58,13 +61,32 @@ def build_rows(outcomes: Sequence[RunOutcome]) -> list[Row]:
 
 
 def format_table(rows: Sequence[Row]) -> str:
-    """Format the rows of `build_rows` as the table in the guide. Other rows are ignored."""
+    """Format the rows of `build_rows` as the table in FAULT_RUNS.md. Other rows are ignored."""
     counts = {(row.case, row.who): {each.name: each.value for each in row.figures} for row in rows}
     lines = [["fault", "runs", *COLUMNS.values()], ["---", "---:", *["---"] * len(COLUMNS)]]
     for fault in dict.fromkeys(row.case for row in rows if row.who in COLUMNS.values()):
         cells = [_format_losses(counts.get((fault, column))) for column in COLUMNS.values()]
         lines.append([fault, f"{counts[fault, COLUMNS[IS_LEADER]]['runs']:g}", *cells])
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def update_page(page: str, run: Run, rows: Sequence[Row]) -> str:
+    """Return the text of FAULT_RUNS.md with this run's table, version and totals between the two markers."""
+    aimed_faults = {fault.name for fault in FAULTS if fault.aimed_at}
+
+    def total(name: str, chosen: Sequence[Row]) -> str:
+        return f"{sum(figure.value for row in chosen for figure in row.figures if figure.name == name):g}"
+
+    aimed = total("runs", [row for row in rows if row.case in aimed_faults and row.who == COLUMNS[LOCK]])
+    hits, false_alarms = total("claims hit", rows), total("false alarms", rows)
+    version, machine = run.versions.partition(", CPython")[0], run.machine.partition(", Linux")[0]
+    text = (
+        f"\n{format_table(rows)}\n\n"
+        f"This was measured with {version} on this hardware: {machine}.\n"
+        f"Of the {aimed} faults in mid-claim, {hits} came before the targeted job had started.\n"
+        f"`leader health` also warned about {false_alarms} runs that had in fact started once.\n\n"
+    )
+    return GENERATED_TEXT.sub(lambda _: text, page)
 
 
 def _format_losses(counts: dict[str, float] | None) -> str:

@@ -13,7 +13,7 @@ from tests.benchmarks.rows import OWN, Row
 from tests.benchmarks.runs import Run
 from tests.e2e.released import PREVIOUS_VERSION
 
-RUN = Run("failover-among-3", "", "", 1.0, 0.0, False, 0, (), "a machine", "versions")
+RUN = Run("failover-among-3", "", "", 1.0, 0.0, False, 0, (), "a machine", "versions", 5)
 
 
 def test_systems_get_the_same_pauses_in_varying_order() -> None:
@@ -44,6 +44,6 @@ def test_hand_over_row_shows_ratios_to_etcd_and_release(
     report_hand_overs(HAND_OVER.format(3), times_ms)
     (line,) = (line for line in page([RUN], recorded).splitlines() if "Planned hand-over" in line)
     _, own, _, goals, *_ = line.strip("| ").split(" | ")
-    assert (own, goals) == ("12 ms, p99 90 ms, 1.2 times etcd", "≤ 1.5 times etcd: met")
+    assert (own, goals) == ("12 ms, p99 90 ms, 1.2 times etcd", "≤ 1 times etcd: **missed**")
     assert f"time ratio {ratio} times version {PREVIOUS_VERSION}" in str(recorded[0])
     assert f"≤ 1.05 times version {PREVIOUS_VERSION}: {verdict}" in str(recorded[0])

@@ -5,9 +5,10 @@ from pathlib import Path
 
 from tests.benchmarks.page import page
 from tests.benchmarks.plan import STEPS
-from tests.benchmarks.published import COMPARISONS, OTHERS
+from tests.benchmarks.published import PUBLISHED_ROWS
 from tests.benchmarks.results import (
     DATA,
+    FAULT_PAGE,
     HERE,
     PAGE,
     PICTURE,
@@ -34,7 +35,7 @@ CRASHES, IS_LEADER = "failover-lease-2-s", "is-leader"
 
 def run_of(step: str, *, whole: str = "2026-01-02 03:04", quick: bool = False, code: int = 0) -> Run:
     """Build a run of this step."""
-    return Run(step, whole, "2026-01-02 03:05", 90.0, 0.25, quick, code, (), "a machine", "versions")
+    return Run(step, whole, "2026-01-02 03:05", 90.0, 0.25, quick, code, (), "a machine", "versions", 5)
 
 
 RESULTS = Results((run_of(IS_LEADER), run_of(CRASHES)), (SLOW, OURS, THEIRS, ABSENT))
@@ -57,14 +58,37 @@ def test_page_row_shows_peers_and_goal() -> None:
     text = page(RESULTS.runs, RESULTS.rows)
     peers = "etcd 3.4: 2,000 ms; another: absent: apt install another"
     assert f"| 800 ms | {peers} | ≤ 1,100 ms: met |" in text
-    assert text.endswith("- Measured on: a machine; versions\n")
+
+
+def test_page_states_common_versions_machine_and_lease_once() -> None:
+    """This is the page after one whole run."""
+    text = page(RESULTS.runs, RESULTS.rows)
+    assert "one commit and one machine:\n\n- Software: versions\n- Machine: a machine\n- Lease: 5 s, " in text
+    assert text.count("a machine") == 1
+
+
+def test_section_without_peers_has_no_column_for_them() -> None:
+    """A section without any measurement is left out."""
+    row = Row("status", "50 x 200 on a terminal", OWN, (Figure("", 193.0, "ms", most=400),))
+    text = page((run_of("status"),), (row,))
+    assert "| Measurement | Result | Goal | Samples |" in text
+    assert "| 193 ms | ≤ 400 ms: met | 15 |" in text
+    assert text.count("\n## ") == 1
+
+
+def test_narrowly_missed_goal_is_shown_with_more_digits() -> None:
+    """Rounded as usual, the result would seem to meet its goal."""
+    row = replace(OURS, figures=(Figure("ratio", 1.004, "times etcd", most=1),))
+    assert "| 1.004 times etcd | ≤ 1 times etcd: **missed** |" in page(RESULTS.runs, (row,))
 
 
 def test_page_names_steps_that_were_measured_with_other_versions() -> None:
     """A partial run must not pass older figures off as current."""
     older = replace(run_of(CRASHES), versions="leader 0.1.0")
     text = page((older, run_of(IS_LEADER), run_of("once")), RESULTS.rows)
-    assert f"- Measured on: a machine; versions\n- Except {CRASHES}: a machine; leader 0.1.0\n" in text
+    assert "one commit" not in text
+    assert f"- {CRASHES}: a machine; leader 0.1.0; a 5 s lease" in text
+    assert f"- {IS_LEADER}, once: a machine; versions; a 5 s lease" in text
 
 
 def test_results_page_lists_quick_and_failed_steps() -> None:
@@ -75,17 +99,17 @@ def test_results_page_lists_quick_and_failed_steps() -> None:
     assert "- Failed, so figures are missing: is-leader" in lines
 
 
-def test_every_missed_goal_has_a_published_row() -> None:
+def test_page_lists_missed_goals_that_have_no_row() -> None:
     """The selection of rows cannot hide a bad result."""
-    published = {(entry.case, name) for entry in (*COMPARISONS, *OTHERS) for name in entry.figures}
-    figures = ((row.case, figure) for row in load().rows for figure in row.figures)
-    assert {(case, figure.name) for case, figure in figures if figure.reached is False} <= published
+    text = page(RESULTS.runs, RESULTS.rows)
+    assert text.endswith("## Other missed goals\n\n- unpublished: p50 210 ms, with a goal of ≤ 150 ms\n")
+    assert "Other missed goals" not in page(RESULTS.runs, (OURS,))
 
 
 def test_every_published_row_has_data() -> None:
     """A renamed step, case or figure would otherwise drop out of the page unnoticed."""
     results = load()
-    for entry in (*COMPARISONS, *OTHERS):
+    for entry in PUBLISHED_ROWS:
         assert entry.step in {run.step for run in results.runs}
         (row,) = (row for row in results.rows if (row.case, row.who) == (entry.case, OWN))
         assert entry.figures[0] in {figure.name for figure in row.figures}
@@ -145,8 +169,9 @@ def test_committed_page_and_chart_match_the_data(tmp_path: Path) -> None:
     assert (HERE / DATA).exists() == (HERE / PAGE).exists() == (HERE / PICTURE).exists()
     if (HERE / DATA).exists():
         (tmp_path / DATA).symlink_to(HERE / DATA)
+        (tmp_path / FAULT_PAGE).write_text((HERE / FAULT_PAGE).read_text())
         save(tmp_path)
-        for name in (PAGE, PICTURE):
+        for name in (PAGE, PICTURE, FAULT_PAGE):
             assert (HERE / name).read_text() == (tmp_path / name).read_text()
 
 
@@ -156,11 +181,11 @@ def test_committed_figures_are_complete() -> None:
     assert {run.step for run in runs if run.is_complete and not run.quick} == {step.slug for step in STEPS}
 
 
-def test_every_published_row_has_a_lease_and_a_sample_size() -> None:
-    """They are the last two columns."""
+def test_every_published_row_has_a_sample_size() -> None:
+    """It is the last column."""
     rows = [line for line in (HERE / PAGE).read_text().splitlines() if line.startswith("| ")]
-    assert len(rows) > len(COMPARISONS) + len(OTHERS)
-    assert [row for row in rows if not all(cell.strip() for cell in row.split("|")[-3:-1])] == []
+    assert len(rows) > len(PUBLISHED_ROWS)
+    assert [row for row in rows if not row.split("|")[-2].strip()] == []
 
 
 def test_each_result_file_belongs_to_a_planned_step() -> None:
