@@ -19,7 +19,11 @@ IMPACTS: dict[str, str] = {
 
 
 def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem]) -> Findings:
-    """Report the agent's view. A safeguard that is off is only a note, unless `leader health` warns too."""
+    """Report the agent's view. A safeguard that is off is only a note, unless `leader health` warns too.
+
+    Finding `safeguard-off`: One of the protections against lost runs, such as a spare leader or alert
+    delivery, would not work now. See `leader status --safeguards`.
+    """
     broken = {problem.properties.breaks_safeguard for problem in problems}
     for safeguard in safeguards:
         if safeguard.state == SafeguardState.OFF:
@@ -30,7 +34,11 @@ def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem
 
 
 def weakened_finding(problem: Problem, impact: str) -> DoctorFinding:
-    """Return one of the agent's problems as a warning, so that it counts for the doctor's exit code."""
+    """Return one of the agent's problems as a warning, so that it counts for the doctor's exit code.
+
+    Finding `safeguard-weakened`: The agent has noticed a condition that puts the jobs or a failover at risk,
+    such as crontabs that differ between nodes, a full disk or an unfinished change of the Redis servers.
+    """
     key = ProblemKey(problem.kind, problem.election, problem.node, problem.subject)
     summary, remedy = printable(problem.message), printable(problem.remedy)
     return DoctorFinding(WARNING, "safeguard-weakened", summary, impact, remedy, restates=[key])

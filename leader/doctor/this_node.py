@@ -53,6 +53,10 @@ def check_agent(facts: AgentDiagnosticData, version: str, config: Config | None)
 
 
 def _absent(error: AgentUnreachable) -> DoctorFinding:
+    """Report that the agent does not respond.
+
+    Finding `agent-absent`: No agent answers on this node, so it cannot lead and its guarded jobs do not run.
+    """
     advice = error.advice or "start it: systemctl start leader, or `leader agent`"
     return DoctorFinding(
         WARNING,
@@ -64,6 +68,11 @@ def _absent(error: AgentUnreachable) -> DoctorFinding:
 
 
 def _version(view: ClusterStatusView, version: str) -> Findings:
+    """Compare the running agent with the installed package.
+
+    Finding `agent-version`: The agent runs another version than the installed one: it was not reloaded after
+    an upgrade.
+    """
     if view.version != version:
         yield DoctorFinding(
             WARNING,
@@ -75,7 +84,11 @@ def _version(view: ClusterStatusView, version: str) -> Findings:
 
 
 def _configuration(facts: AgentDiagnosticData, view: ClusterStatusView, config: Config) -> Findings:
-    """Report differences between the running agent's settings and the configuration file."""
+    """Report differences between the running agent's settings and the configuration file.
+
+    Finding `agent-configuration`: The running agent's settings differ from the file: it was not reloaded, or
+    it reads another file.
+    """
     if differences := join("; ", _differences(view, config)):
         yield DoctorFinding(
             WARNING,
@@ -117,7 +130,10 @@ def _priorities(priorities: dict[str, int]) -> str:
 
 
 def _leaderless_elections(view: ClusterStatusView) -> Findings:
-    """Report elections without a leader, and why each candidate cannot lead."""
+    """Report elections without a leader, and why each candidate cannot lead.
+
+    Finding `agent-leaderless`: An election has no leader, so its jobs run on no node.
+    """
     for election in view.elections:
         if election.leader or election.unknown:  # `unknown`: this node cannot tell whether somebody leads
             continue
@@ -136,7 +152,11 @@ def _leaderless_elections(view: ClusterStatusView) -> Findings:
 
 
 def _jobs(view: ClusterStatusView) -> Findings:
-    """Report that the maximum number of tracked jobs is reached, so that each new job evicts another."""
+    """Report that the maximum number of tracked jobs is reached, so that each new job evicts another.
+
+    Finding `agent-jobs`: There are as many jobs as the Redis servers keep a record of, so a forgotten job may
+    repeat a run.
+    """
     if len(view.jobs) >= MAX_JOBS:
         yield DoctorFinding(
             WARNING,
@@ -158,7 +178,11 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
 
 
 def _ineligibility(view: ClusterStatusView) -> Findings:
-    """Report that this node cannot become leader because it is paused or fails its health check."""
+    """Report that this node cannot become leader because it is paused or fails its health check.
+
+    Finding `agent-paused`: This node is paused, and cannot lead until `leader resume`.
+    Finding `agent-unfit`: This node is unhealthy, and cannot lead until its health check passes.
+    """
     if view.pause is not None:
         yield DoctorFinding(
             WARNING,
@@ -180,7 +204,13 @@ def _ineligibility(view: ClusterStatusView) -> Findings:
 
 
 def _incidents(history: LeadershipHistoryView | None) -> Findings:
-    """Report disruptions of this machine in the last hour, such as freezes, suspends and clock jumps."""
+    """Report disruptions of this machine in the last hour, such as freezes, suspends and clock jumps.
+
+    Finding `agent-clock-jumped`: This machine's wall clock jumped in the last hour.
+    Finding `agent-frozen`: The agent or this machine stood still for a while in the last hour, for example
+    from overload.
+    Finding `agent-suspended`: This machine was suspended in the last hour.
+    """
     for incident in history.incidents if history else ():
         if incident.ms_ago <= RECENT_MS:
             yield DoctorFinding(
@@ -227,6 +257,15 @@ def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
 
 
 def _clocks(facts: HostDiagnosticData) -> Findings:
+    """Check this machine's clock.
+
+    Finding `host-clock-source`: The kernel uses a slow clock source, often because it found the better one
+    unreliable.
+    Finding `host-unsynchronised`: The kernel reports that this machine's clock is not synchronised, as chrony
+    or systemd-timesyncd would do.
+    Finding `host-suspended`: This machine has slept since it booted. A leader that sleeps for longer than the
+    lease loses it.
+    """
     if facts.clock_source in SLOW_CLOCKS:
         yield DoctorFinding(
             WARNING,
@@ -257,6 +296,13 @@ def _clocks(facts: HostDiagnosticData) -> Findings:
 
 
 def _resources(facts: HostDiagnosticData) -> Findings:
+    """Check the socket, the limit on open files and the watchdog.
+
+    Finding `host-socket`: The user who runs the doctor may not open the agent's socket, so that user's
+    guarded jobs do not run.
+    Finding `host-files`: The agent's limit on open files is below 1,024.
+    Finding `host-watchdog`: The configured watchdog device does not exist.
+    """
     if facts.socket_exists and not facts.may_use_socket:
         yield DoctorFinding(
             CRITICAL,
@@ -285,6 +331,15 @@ def _resources(facts: HostDiagnosticData) -> Findings:
 
 
 def _installation(facts: HostDiagnosticData) -> Findings:
+    """Check the systemd units and the Python environment.
+
+    Finding `host-unit-disabled`: One of leader's systemd units runs now, but is not enabled, so it will not
+    start at the next boot.
+    Finding `host-unit-overridden`: The systemd units of an earlier installation with pip override those of
+    the package.
+    Finding `host-environment-unsuitable`: The service's Python environment may fail at the agent's next
+    start, or lets another user become root.
+    """
     for unit in facts.disabled_units:
         yield DoctorFinding(
             WARNING,

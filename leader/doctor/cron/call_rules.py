@@ -53,7 +53,10 @@ PIPE_OR_REDIRECT = re.compile(r"\s*(?:\|(?!\|)|[\d&]*[<>])")
 
 @rule(Scope.CHECKED)
 def check_percent(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report unescaped % characters that truncate a command."""
+    """Report unescaped % characters that truncate a command.
+
+    Finding `crontab-percent`: A command has a `%` without a backslash before it. Cron ends the command there.
+    """
     if line.stray_percents:
         summary = "the command has a % with no backslash before it"
         impact = "cron ends the command there, and passes the rest to its standard input"
@@ -63,7 +66,11 @@ def check_percent(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.CHECKED)
 def check_syntax(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report shell syntax errors."""
+    """Report shell syntax errors.
+
+    Finding `crontab-syntax`: The shell cannot run the command, for example because of an unclosed quote or a
+    space in `LEADER_JOB = x`.
+    """
     settings = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
     if settings and line.shell == ONCE_SHELL:
         summary = "shell syntax follows a variable assignment, where a program is expected"
@@ -79,7 +86,11 @@ def check_syntax(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.CALLING)
 def check_executable(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report lines in which cron cannot find the `leader` executable."""
+    """Report lines in which cron cannot find the `leader` executable.
+
+    Finding `crontab-not-found`: Cron does not find the `leader` program on its `PATH` or at the given path,
+    so the job runs nowhere.
+    """
     program = crontab.host.program
     missing = [(s.text, call.program) for s, call in line.calls if _is_missing(call.program, line, crontab)]
     if missing:
@@ -103,7 +114,11 @@ def _is_missing(program: ShellToken, line: CrontabLine, crontab: ParsedCrontab) 
 
 @rule(Scope.CHECKED, is_advisory=True)
 def check_program_paths(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report absolute paths of programs and sourced files that this machine lacks."""
+    """Report absolute paths of programs and sourced files that this machine lacks.
+
+    Finding `crontab-program-missing`: A program or sourced file that the line names by its absolute path is
+    missing on this machine, or the program is not executable.
+    """
     host, severity = crontab.host, missing_program_severity(crontab)
     missing = [f"executable file {path}" for path in program_paths(line) if not host.has_program(path, "")]
     missing += [f"file {path}" for path in program_paths(line, sourced_files) if not host.has_file(path)]
@@ -116,7 +131,11 @@ def check_program_paths(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.CALLING)
 def check_subcommand(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report unknown `leader` subcommands."""
+    """Report unknown `leader` subcommands.
+
+    Finding `crontab-unknown-command`: The line calls a `leader` command that does not exist, so the job runs
+    nowhere.
+    """
     for script, call in line.calls:
         if not call.is_known:
             similar = get_close_matches(call.name, (*COMMANDS, *OTHER_COMMANDS), 1)
@@ -130,7 +149,13 @@ def check_subcommand(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.FILE)
 def check_arguments(crontab: ParsedCrontab) -> Findings:
-    """Report `leader` commands in the crontab that have invalid options, job names or election names."""
+    """Report `leader` commands in the crontab that have invalid options, job names or election names.
+
+    Finding `crontab-no-command`: A call of `leader once` or `leader run` has no command to run, usually
+    because the `--` before it is missing.
+    Finding `crontab-refused`: The guard refuses the line because an option, a name or a `LEADER_` setting is
+    invalid, so the job runs nowhere.
+    """
     once_shell_advice = _suggest_once_shell(crontab)
     for line in crontab.calling:
         for script, call in line.calls:
@@ -174,7 +199,11 @@ def check_once_line(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.CALLING)
 def check_run_timeout(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report recurring `leader run` calls that wait for leadership without a timeout."""
+    """Report recurring `leader run` calls that wait for leadership without a timeout.
+
+    Finding `crontab-run-unbounded`: A scheduled `leader run` has no `--timeout`, or is a service, so each
+    scheduled run can leave another process waiting.
+    """
     host = crontab.host
     for script, call in line.calls if line.entry.schedule else ():  # an `@reboot` line starts only once
         # `check_arguments` reports a call with a usage error.
@@ -217,6 +246,11 @@ def check_guard_coverage(crontab: ParsedCrontab) -> Findings:
 
     A question such as `is-leader` must be joined to them: `leader is-leader; a` guards nothing, and
     `leader is-leader && a; b` misses b. A wrapper such as `once` must be given them all, in quotes.
+
+    Finding `crontab-guard-not-joined`: The job is not joined to its guard with `&&`, as in
+    `leader is-leader; job`, so it runs on every node.
+    Finding `crontab-guard-ends`: The guard covers only a part of the line. In `leader is-leader && a; b`,
+    every node runs `b`.
     """
     once_shell_advice = _suggest_once_shell(crontab)
     for line in crontab.calling:
@@ -354,7 +388,10 @@ def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[
 
 @rule(Scope.LINES)
 def check_election(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report elections that are not in the configuration."""
+    """Report elections that are not in the configuration.
+
+    Finding `crontab-election`: The line names an election that is not configured on this node.
+    """
     requested = [(f"leader {call.name}", call.election) for _, call in line.calls if call.name in GUARDS]
     if line.job and not line.job.error:  # a valid line under SHELL=leader-once
         requested.append((ONCE_SHELL, line.job.values["--election"]))
@@ -375,7 +412,11 @@ def check_election(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.GUARDED)
 def check_job_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report users who lack permission to run jobs with `leader once`."""
+    """Report users who lack permission to run jobs with `leader once`.
+
+    Finding `crontab-user-refused`: The line's user may not run jobs with `leader once` or `leader-once`. Add
+    the user to `jobs.users`.
+    """
     user = line.entry.user or crontab.owner  # empty for a draft whose owner is unknown
     # After `sudo -u app`, the agent sees that user, and not the line's.
     changes_user = any(name in line.entry.line.split() for name in USER_CHANGERS)
@@ -388,7 +429,11 @@ def check_job_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.GUARDED)
 def check_socket_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report users who cannot open the agent's socket, as under `[api] socket_mode = "0660"`."""
+    """Report users who cannot open the agent's socket, as under `[api] socket_mode = "0660"`.
+
+    Finding `crontab-socket-denied`: The line's user cannot open the agent's socket, so this node never starts
+    the job.
+    """
     host = crontab.host
     user = line.entry.user or crontab.owner
     # BusyBox's cron does not pass a LEADER_SOCKET above the line on to it.

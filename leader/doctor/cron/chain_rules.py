@@ -143,7 +143,11 @@ class _JobGraph:
 
 
 def _parent_cycles(graph: _JobGraph) -> Findings:
-    """Report each cycle, such as "a needs b, which needs a", and then search the remaining jobs for more."""
+    """Report each cycle, such as "a needs b, which needs a", and then search the remaining jobs for more.
+
+    Finding `crontab-parent-cycle`: Jobs wait for each other in a circle through `LEADER_NEEDS`, which can
+    keep all of them from starting.
+    """
     edges = graph.edges
     while cycle := _find_cycle(edges):
         # A job may have several lines. Name the one whose LEADER_NEEDS has the next job of the cycle.
@@ -180,6 +184,9 @@ def _unknown_parents(
 
     `unrecorded` has the locations of the `is-leader` lines, by name. They record no result that a child could
     wait for. `cluster_names` is None if no running cluster was asked for its jobs.
+
+    Finding `crontab-parent-unknown`: `LEADER_NEEDS` names a job that is unknown, or that is an `is-leader`
+    line, for which no job can wait.
     """
     known = {job.key[0] for job in jobs}.union(cluster_names or ())
     searched = "in the checked files" if cluster_names is None else "that the cluster knows"
@@ -204,7 +211,11 @@ def _unknown_parents(
 
 
 def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings:
-    """Warn of a parent that is due just after its child, as if the child would wait for it."""
+    """Warn of a parent that is due just after its child, as if the child would wait for it.
+
+    Finding `crontab-parent-later`: A job is due shortly before the job that its `LEADER_NEEDS` names, so it
+    can start on that job's previous success.
+    """
     now_ms, find_delay_ms = clock.wall_ms(), cache(_parent_delay_ms)
 
     @cache
@@ -250,6 +261,9 @@ def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings
     """Warn of a job without `LEADER_RERUN` whose parent has it. `LEADER_RERUN=0` silences this.
 
     `LEADER_RERUN=1h` repeats a run that a crash has interrupted, within that window of one hour.
+
+    Finding `crontab-parent-rerun`: A job lacks `LEADER_RERUN`, but the job that it waits for has it. After a
+    crash, only that other job is repeated.
     """
     windows_ms = {job.key: job.settings[RERUN] for job in jobs if job.settings[RERUN]}
     for job in jobs:

@@ -38,7 +38,11 @@ SCRIPT_GUARD = re.compile(
 
 @rule(Scope.FILE, is_advisory=True)
 def check_asking_lines(crontab: ParsedCrontab) -> Findings:
-    """Report scheduled lines that only ask, unless they use the answer for more than a guard."""
+    """Report scheduled lines that only ask, unless they use the answer for more than a guard.
+
+    Finding `crontab-only-asks`: An `is-leader` line only asks who leads, and does not record its runs. A
+    failover can lose or repeat a run, and nothing reports that.
+    """
     lines = {line.number: line for line in crontab.guarded}
     entries = []
     for line in lines.values():

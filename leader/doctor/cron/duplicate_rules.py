@@ -45,6 +45,9 @@ def check_duplicate_jobs(crontab: ParsedCrontab) -> Findings:
 
     One job may have several lines on purpose, such as a full backup on Sundays and a small one on other days.
     So lines at different times are reported only if both their files and their commands differ.
+
+    Finding `crontab-same-job`: Two lines have the same job name, probably by mistake. They share one history,
+    and if they are due together, only one runs.
     """
     # `host.jobs` collects the jobs of all files that are checked together. A file that cron ignores is
     # compared only with itself.

@@ -66,7 +66,11 @@ def check_cronic(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_follow_ups(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report jobs whose result is that of a follow-up command, as in `job || echo failed` or `job; rm x`."""
+    """Report jobs whose result is that of a follow-up command, as in `job || echo failed` or `job; rm x`.
+
+    Finding `crontab-exit-code`: A later command or `cronic` hides the job's exit code, as in
+    `job || echo failed`, so a failure raises no alert.
+    """
     for _, script in line.job_scripts:
         for program, operator, edits in _hidden_results(script, script.tree):
             summary = f"the command after {operator} hides the exit code of {program}"
@@ -92,6 +96,9 @@ def check_curl(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs whose only work is a curl without --fail.
 
     Beside another program, curl may only report to a monitor, or that program may check the response.
+
+    Finding `crontab-http-error`: The job is a `curl` without `--fail`, so an HTTP error such as 500 counts as
+    a success.
     """
     for _, root in line.job_scripts:
         # One entry for each command that does work. It is empty unless that command is curl. A command

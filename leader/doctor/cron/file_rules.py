@@ -73,7 +73,11 @@ ENCODING_REMEDY = "save it as UTF-8 without a byte-order mark, with LF at line e
 
 
 def check_encoding(content: bytes, cron: CronDialect, name: str) -> Findings:
-    """Report encodings and line endings that cron misreads."""
+    """Report encodings and line endings that cron misreads.
+
+    Finding `crontab-encoding`: The file is UTF-16, or has a byte-order mark or CR line endings, which cron
+    misreads.
+    """
     finding, remedy = partial(DoctorFinding, CRITICAL, "crontab-encoding"), ENCODING_REMEDY
     if content.startswith(UTF16_MARKS):
         yield finding("it is saved as UTF-16", f"{cron.name} cannot read that", remedy)
@@ -93,7 +97,10 @@ def check_encoding(content: bytes, cron: CronDialect, name: str) -> Findings:
 
 @rule(Scope.FILE)
 def check_daemon(crontab: ParsedCrontab) -> Findings:
-    """Report that the cron daemon is not running although the crontab has leader-only jobs."""
+    """Report that the cron daemon is not running although the crontab has leader-only jobs.
+
+    Finding `crontab-no-cron`: This machine has guarded lines, but no cron daemon is running.
+    """
     if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
         summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
         remedy = "install and start cron: systemctl enable --now cron (or crond, or cronie)"
@@ -103,7 +110,11 @@ def check_daemon(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.FILE, needs_system_cron=True)
 def check_file_name(crontab: ParsedCrontab) -> Findings:
-    """Report a crontab that cron ignores because of its name, or because it is in another cron's spool."""
+    """Report a crontab that cron ignores because of its name, or because it is in another cron's spool.
+
+    Finding `crontab-ignored-name`: Cron ignores the file because of its name, such as `app.cron` in Debian's
+    `/etc/cron.d`, or because of its directory.
+    """
     path, cron = PurePath(crontab.name), crontab.host.cron
     impact = "so no job in it ever starts"
     if crontab_user(crontab.name) and not has_valid_name(crontab.name, crontab.host):
@@ -123,6 +134,9 @@ def check_permissions(crontab: ParsedCrontab) -> Findings:
 
     A draft in a directory named cron.d, as in a checkout, only gets a warning about its mode: a deploy may
     copy that mode, but sets the owner.
+
+    Finding `crontab-permissions`: Cron ignores the file because of its owner or mode, or because it is a kind
+    of link that cron rejects.
     """
     path, cron = PurePath(crontab.name), crontab.host.cron
     is_installed = crontab_owner(crontab.name) is SYSTEM
@@ -172,7 +186,10 @@ def check_links(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.FILE)
 def check_final_newline(crontab: ParsedCrontab) -> Findings:
-    """Report a missing newline at the end of the file."""
+    """Report a missing newline at the end of the file.
+
+    Finding `crontab-no-newline`: The last line has no newline at its end, which this cron requires.
+    """
     last, number = crontab.text.rpartition("\n")[2].strip(" \t"), crontab.text.count("\n") + 1
     if last and last[0] != "#" and crontab.host.cron.needs_final_newline:
         summary, impact = "the last line has no newline at its end", crontab.error_impact
@@ -182,7 +199,10 @@ def check_final_newline(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.FILE)
 def check_file_length(crontab: ParsedCrontab) -> Findings:
-    """Report a file with more lines than cron reads."""
+    """Report a file with more lines than cron reads.
+
+    Finding `crontab-too-long`: The file has more lines, or a command has more bytes, than this cron accepts.
+    """
     limit, count = crontab.host.cron.max_lines, crontab.text.count("\n")
     if 0 < limit < count:
         summary, impact = f"the file has {count} lines, more than {limit}", crontab.error_impact
@@ -201,7 +221,11 @@ def check_command_length(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.FILE)
 def check_invalid_lines(crontab: ParsedCrontab) -> Findings:
-    """Report lines that cron cannot parse."""
+    """Report lines that cron cannot parse.
+
+    Finding `crontab-unreadable`: Cron cannot parse a line, such as `export NAME=value`. As a warning, it
+    means that the doctor could not read or check the file.
+    """
     cron = crontab.host.cron
     for invalid in crontab.crontab.invalid if cron.ignored_on_error else ():
         pasted = PASTED_CHARACTER.finditer(invalid.line)
@@ -238,6 +262,10 @@ def check_schedule(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
     `ranges` maps each reversed range to its working form, if any: `sat-sun` to `6-7`, but `22-2` to "".
     Some builds of cron accept a range to Sunday, so that is only a warning, unless the line can never fire.
+
+    Finding `crontab-schedule`: Cron rejects the schedule or reads it differently than it looks, as with six
+    fields, `5#2` or the range `22-2`.
+    Finding `crontab-never`: The schedule matches no time at all, so the job never starts.
     """
     cron, entry = crontab.host.cron, line.entry
     ranges = dict(empty_ranges(schedule_text(entry).split(), cron))
@@ -307,7 +335,11 @@ def check_command_option(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.CHECKED)
 def check_characters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report typographic characters and HTML entities in commands."""
+    """Report typographic characters and HTML entities in commands.
+
+    Finding `crontab-character`: The line has a typographic quote, a no-break space, an HTML entity or a
+    similar character, as pasted from a web page.
+    """
     if line.character_fixes:
         first = line.character_fixes[0]
         summary = f"{line.entry.line[first.start : first.end]!r} appears where {first.text!r} belongs"
@@ -317,7 +349,13 @@ def check_characters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.LINES)
 def check_user(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report missing or unknown users in a system crontab."""
+    """Report missing or unknown users in a system crontab.
+
+    Finding `crontab-user-missing`: A line in a system crontab lacks the user name between its schedule and
+    its command.
+    Finding `crontab-user-unknown`: The line's user does not exist on this machine, or was created after cron
+    had read the file.
+    """
     entry = line.entry
     if line.lacks_user:
         summary, edit = "the user field is missing", TextEdit(entry.start, entry.start, "root ")
@@ -376,7 +414,11 @@ def check_late_user(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.CALLING)
 def check_extra_user(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report a user name before `leader` in a crontab that has no user column."""
+    """Report a user name before `leader` in a crontab that has no user column.
+
+    Finding `crontab-user-extra`: A line in a user's own crontab has a user name before its command, which the
+    shell takes for a program.
+    """
     script, call = line.calls[0]
     follows_user = len(call.before) == 1 and crontab.host.is_user(call.before[0].text)
     if follows_user and not (crontab.has_users or call.is_executed):

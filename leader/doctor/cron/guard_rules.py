@@ -40,7 +40,11 @@ AND_OPERATOR = re.compile(r"\s*&&\s*")
 
 @rule(Scope.CALLING, is_advisory=True)
 def check_guard_prefix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix."""
+    """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix.
+
+    Finding `crontab-guard-prefix`: A prefix such as `nice` or `flock FILE` is in front of `leader is-leader`,
+    so it applies to the guard and not to the job.
+    """
     # The correction of an incomplete guard comes first, and changes the same words.
     for script, call in () if line.incomplete_guards else line.calls:
         if call.name != "is-leader" or not call.before:  # `before` has the words in front of `leader`
@@ -115,7 +119,11 @@ def _move_prefix(
 
 @rule(Scope.CALLING)
 def check_inverted_guard(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report `leader is-leader || job` and `leader is-leader || echo standby; job`, which lack an exit."""
+    """Report `leader is-leader || job` and `leader is-leader || echo standby; job`, which lack an exit.
+
+    Finding `crontab-guard-inverted`: `leader is-leader ||` is not followed by an exit, so nodes that do not
+    lead run the job.
+    """
     for script in line.script.all_scripts() if line.script else ():
         if not (pipelines := _from_inverted_guard(script)):
             continue

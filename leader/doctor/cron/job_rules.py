@@ -70,7 +70,11 @@ HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
 
 @rule(Scope.LINES, needs_system_cron=True)
 def check_per_machine_jobs(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report jobs that every machine needs, but that SHELL=leader-once restricts to the leader."""
+    """Report jobs that every machine needs, but that SHELL=leader-once restricts to the leader.
+
+    Finding `crontab-every-node`: A guarded line seems to be meant for every node, like log rotation or a disk
+    cleanup, but only the leader runs it.
+    """
     impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
     remedy = "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
     if line.shell != ONCE_SHELL:
@@ -133,7 +137,11 @@ def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
 
 @rule(Scope.GUARDED)
 def check_job_names(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report job names that change with each deploy or look like an option."""
+    """Report job names that change with each deploy or look like an option.
+
+    Finding `crontab-job-name`: The job's name starts with a dash, or is generated from a release path and so
+    changes with each deploy.
+    """
     if not line.job:
         return
     name = line.assignments.get("LEADER_JOB", "")
@@ -152,7 +160,10 @@ def check_job_names(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.FILE)
 def check_unguarded(crontab: ParsedCrontab) -> Findings:
-    """Report crontab lines that have no leadership check and therefore run on every node."""
+    """Report crontab lines that have no leadership check and therefore run on every node.
+
+    Finding `crontab-unguarded`: Some lines have no guard, so every node runs them. That may be intended.
+    """
     # The launcher, `leader job catch-up`, needs no guard, and `check_guards_in_scripts` reports a guard
     # inside a script.
     others = [it for it in crontab.lines if not (it.is_guarded or it.is_launcher or find_script_guard(it))]
@@ -169,7 +180,11 @@ def check_unguarded(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.FILE, needs_system_cron=True)
 def check_mailed_output(crontab: ParsedCrontab) -> Findings:
-    """Report the lines whose output cron sends by mail, unless `leader job logs` shows it after a failure."""
+    """Report the lines whose output cron sends by mail, unless `leader job logs` shows it after a failure.
+
+    Finding `crontab-mailed`: Only cron's mail gets a job's output, so it is lost on a node that cannot send
+    mail.
+    """
     if not (mailing := [line for line in crontab.lines if _is_mailed(crontab, line)]):
         return
     summary, number = f"cron mails the output of {format_line_numbers(mailing)}", mailing[0].number

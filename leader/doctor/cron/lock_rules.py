@@ -53,7 +53,11 @@ def find_flock_lines(files: Iterable[CrontabFile]) -> Iterator[tuple[str, str]]:
 
 @rule(Scope.FILE, is_advisory=True)
 def check_flock(crontab: ParsedCrontab) -> Findings:
-    """Report `flock` in the line of a job under `leader once`."""
+    """Report `flock` in the line of a job under `leader once`.
+
+    Finding `crontab-flock`: A `leader once` or `leader-once` job uses `flock`, which locks only one node and
+    can cause false alerts. `LEADER_OVERLAP` and `LEADER_LOCK` work across nodes.
+    """
     shared_words = _shared_words(crontab)
     for line in crontab.guarded:
         if line.script is None or not line.once_jobs:
@@ -69,7 +73,11 @@ def check_flock(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_skipped_scheduler(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report a framework's scheduler whose runs the guard skips, unless cron would skip them anyway."""
+    """Report a framework's scheduler whose runs the guard skips, unless cron would skip them anyway.
+
+    Finding `crontab-skipped-tasks`: Laravel's `schedule:run` is skipped while its previous run is active, so
+    the tasks of that minute are lost.
+    """
     skips = any(job.prevents_overlap for job in line.once_jobs)
     if skips and crontab.host.cron.starts_overlapping_runs and LARAVEL_SCHEDULER.search(line.entry.line):
         summary = "schedule:run is skipped while one of its tasks is still running"

@@ -40,7 +40,11 @@ REMOTE_TIMEOUT = re.compile(r"(?:^|[\s/;&|(])timeout\s")
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_background(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report jobs that start their work in the background, and so always succeed."""
+    """Report jobs that start their work in the background, and so always succeed.
+
+    Finding `crontab-background`: The job starts its work in the background, as with `&` or `docker run -d`,
+    so a failure of that work raises no alert.
+    """
     for _, script in recorded_scripts(line):
         yield from _check_ampersands(script)
         # An earlier command may start a service that the job needs, such as an SSH tunnel.
@@ -72,7 +76,11 @@ def _check_ampersands(script: ParsedShellLine) -> Findings:
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_remote_commands(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report time limits that end only the client of a remote command, such as ssh."""
+    """Report time limits that end only the client of a remote command, such as ssh.
+
+    Finding `crontab-remote-limit`: The job's time limit ends only a client such as `ssh` or `docker exec`,
+    and the remote command keeps running.
+    """
     for job, script in recorded_scripts(line):
         for pipeline in _all_pipelines(script.tree):
             # The commands after a pipe are skipped: they end with their input.

@@ -56,7 +56,11 @@ APPEND_OPTION = re.compile(r"-[a-z]*a[a-z]*|--append")
 
 @rule(Scope.CALLING)
 def check_truncated_files(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report a file that gets a guarded job's output, but that every node truncates."""
+    """Report a file that gets a guarded job's output, but that every node truncates.
+
+    Finding `crontab-truncates`: A `> FILE` or `tee FILE` is outside the guard, so every node empties the
+    file, even one that does not run the job.
+    """
     # SHELL=leader-once (`line.job`) guards a whole line with its redirections. And the correction of an
     # incomplete guard, as in `leader once a -- x; y > FILE`, moves the file into the job too.
     if line.script is None or line.job or line.incomplete_guards:

@@ -53,7 +53,11 @@ LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 
 @rule(Scope.GUARDED, is_advisory=True)
 def check_pipes(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report pipelines that hide the failure of a job: `backup | gzip` has the exit code of gzip."""
+    """Report pipelines that hide the failure of a job: `backup | gzip` has the exit code of gzip.
+
+    Finding `crontab-pipe`: A pipe hides a program's exit code: in `backup | gzip`, the shell goes by that of
+    `gzip` alone.
+    """
     if _has_pipefail(line):
         return
     for _, script in recorded_scripts(line):
@@ -131,6 +135,9 @@ def check_filters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a grep that filters a job's output, and whose exit code becomes the job's result.
 
     `job | grep -v OK` fails whenever all is well. The corrected line is shown only if every edit is possible.
+
+    Finding `crontab-filter`: The job's exit code is that of a `grep`, so a run in which it prints no line
+    counts as failed.
     """
     has_pipefail = _has_pipefail(line)
     for _, root in line.job_scripts:
@@ -206,7 +213,11 @@ def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str
 
 @rule(Scope.GUARDED, is_advisory=True, needs_system_cron=True)
 def check_primary_tests(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report guarded lines that choose their machine themselves, by testing for the database's primary."""
+    """Report guarded lines that choose their machine themselves, by testing for the database's primary.
+
+    Finding `crontab-primary-test`: A guarded line tests whether this machine is the database's primary, so
+    the job runs nowhere while a standby's node leads.
+    """
     if _tests_for_primary(line):
         summary = "this line seems to test for the database's primary, so it may be meant for every node"
         impact = "only the leader runs the test, so the job runs nowhere while a standby leads"
@@ -227,6 +238,9 @@ def check_conditions(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     Neither remedy is free. With `TEST || exit 0`, the next idle call reports that a failed job has recovered.
     With the test before the guard, the agent cannot know when a run is due. That form also needs a test with
     the same result on all nodes, so it is offered only for the date.
+
+    Finding `crontab-condition`: The job has the form `TEST && COMMAND`, so each run in which the test is
+    false counts as failed.
     """
     for job, script in recorded_scripts(line):
         tests = list(_final_tests(script.tree))

@@ -30,7 +30,11 @@ LOG_PROGRAMS = {"logger", "systemd-cat", "mail", "mailx", "ts"}
 
 @rule(Scope.CALLING)
 def check_retry_redirections(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report a redirection or pipe outside a `leader once` that retries, which all its attempts share."""
+    """Report a redirection or pipe outside a `leader once` that retries, which all its attempts share.
+
+    Finding `crontab-retry-redirect`: A redirection or pipe is outside a `leader once` that retries, so all
+    attempts share it, and the output of a failed attempt stays in it.
+    """
     if line.script and _has_shared_stream(line.script, line.script.tree, is_shared=False):
         summary = "a redirection or pipe is outside a guard that retries"
         remedy = "move it inside the quotes of -c"
@@ -69,7 +73,11 @@ def _is_log_program(part: ShellCommand) -> bool:
 
 @rule(Scope.GUARDED)
 def check_retry_delays(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report retries whose delays alone reach the job's next scheduled run."""
+    """Report retries whose delays alone reach the job's next scheduled run.
+
+    Finding `crontab-retry-delay`: The delays between a job's retries add up to at least the time until its
+    next scheduled run.
+    """
     for job in line.once_jobs:
         total_ms = sum(job.retry_delays_ms)
         period_ms = shortest_period_ms(line.entry.schedule) if total_ms else None
@@ -102,7 +110,11 @@ def check_delay_without_retries(_crontab: ParsedCrontab, line: CrontabLine) -> F
 
 @rule(Scope.CALLING)
 def check_forced_runs(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report `leader once --force`, which is meant for an operator's single run."""
+    """Report `leader once --force`, which is meant for an operator's single run.
+
+    Finding `crontab-forced`: The line has `leader once --force`, which switches the guard off, so every node
+    runs the job.
+    """
     if any(call.name == "once" and "--force" in call.parsed.values for _, call in line.calls):
         summary, impact = "--force switches the guard off", "so the job runs on every node"
         remedy = "remove it, and use leader job run JOB for a manual run"

@@ -6,7 +6,8 @@
             yield DoctorFinding(WARNING, "crontab-sudo", "what is wrong", "what it costs", "what to do")
 
 This rule is called for each guarded line, and its findings get that line's number. The rules of a module run
-in the order of their definitions.
+in the order of their definitions. Its docstring must describe the code for the manual: see
+`manual/findings.py`.
 
 The rules' terms, for the line `0 3 * * * nice leader once dump -c 'pg_dump | gzip' && echo ok`:
 

@@ -39,6 +39,11 @@ def check_shell(crontab: ParsedCrontab, setting: CrontabVariable) -> Findings:
     """Report a SHELL= setting that names a missing program.
 
     Also report SHELL=leader-once if this cron implementation does not apply SHELL to every line.
+
+    Finding `crontab-shell`: `SHELL=` is not the full path of an existing program, so the lines below it do
+    not run.
+    Finding `crontab-shell-unfit`: This cron does not start every line with `SHELL=`, so `leader-once` cannot
+    guard the file, and some lines would run on every node.
     """
     host = crontab.host
     if setting.name != "SHELL":
@@ -67,7 +72,11 @@ def _find_shell(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
 
 @rule(Scope.FILE)
 def check_guard_scope(crontab: ParsedCrontab) -> Findings:
-    """Report a SHELL=leader-once that a later SHELL= overrides, or else one that comes after all jobs."""
+    """Report a SHELL=leader-once that a later SHELL= overrides, or else one that comes after all jobs.
+
+    Finding `crontab-shell-unused`: The `SHELL=` line of `leader-once` has no job below it, and the jobs above
+    it run on every node.
+    """
     yield from (overrides := list(_overriding_shells(crontab)))
     guards = [setting for setting, _ in _shell_sections(crontab) if _shell_name(setting) == ONCE_SHELL]
     is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
@@ -85,6 +94,9 @@ def _overriding_shells(crontab: ParsedCrontab) -> Findings:
 
     A `SHELL=/bin/bash` that cancels the guard before any job is surely a mistake. So is one whose lines have
     settings such as LEADER_JOB. Any other may begin a section for every node, and is only a warning.
+
+    Finding `crontab-shell-overridden`: A second `SHELL=` replaces `leader-once`, so the lines below it run on
+    every node.
     """
     guard, guard_has_jobs = None, False  # the latest SHELL=leader-once, and whether it applies to any line
     for setting, lines in _shell_sections(crontab):
@@ -104,6 +116,9 @@ def check_replaced_shell(crontab: ParsedCrontab) -> Findings:
     """Report a SHELL= that has no effect because SHELL=leader-once follows it.
 
     `SHELL=/bin/bash` directly above the guard looks as if bash ran the jobs, but /bin/sh does.
+
+    Finding `crontab-shell-replaced`: A line such as `SHELL=/bin/bash` has no effect, because that of
+    `leader-once` follows it. Write `LEADER_SHELL=` instead.
     """
     for (setting, own_lines), (guard, lines) in pairwise(_shell_sections(crontab)):
         # It has an effect on lines of its own, and /bin/sh is what the guard uses anyway.
@@ -143,7 +158,10 @@ def _keep_shell_remedy(crontab: ParsedCrontab, setting: CrontabVariable) -> str:
 
 @rule(Scope.GUARDED)
 def check_bash_syntax(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report bash-only syntax in leader-only jobs that will be executed by the dash shell."""
+    """Report bash-only syntax in leader-only jobs that will be executed by the dash shell.
+
+    Finding `crontab-bash-syntax`: The command uses bash syntax, such as `source` or `&>`, but dash runs it.
+    """
     for script, shell in _scripts_with_shells(line):
         syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""
         if not syntax:

@@ -31,7 +31,11 @@ RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\
 
 @rule(Scope.GUARDED)
 def check_gap(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report jobs whose gap is at least as long as the schedule's period, and so suppresses runs."""
+    """Report jobs whose gap is at least as long as the schedule's period, and so suppresses runs.
+
+    Finding `crontab-gap`: The job's gap, the time within which two calls count as one run, is at least the
+    schedule's period, so runs are skipped.
+    """
     period_ms = shortest_period_ms(line.entry.schedule)
     for job in line.once_jobs:
         if period_ms is None or job.gap_ms < period_ms:
@@ -52,7 +56,11 @@ def check_gap(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.CALLING)
 def check_reboot_jobs(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report `@reboot` jobs that do not wait for leadership."""
+    """Report `@reboot` jobs that do not wait for leadership.
+
+    Finding `crontab-reboot`: An `@reboot` line does not wait for leadership. A node that has just booted does
+    not lead, so the job does not run.
+    """
     names = [call.name for _, call in line.calls if call.name in GUARDS]
     waits = "sleep" in line.entry.line or {"run", "wait"} & set(names)
     if line.entry.schedule is None and names and not waits:
@@ -64,7 +72,11 @@ def check_reboot_jobs(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
 @rule(Scope.GUARDED)
 def check_random_minutes(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
-    """Report leader-only jobs whose randomized schedule may pick a different minute on each node."""
+    """Report leader-only jobs whose randomized schedule may pick a different minute on each node.
+
+    Finding `crontab-minutes`: A `~` in the schedule, `RANDOM_DELAY` or a random sleep before the guard makes
+    the nodes call at different times, so a run can be lost or repeated.
+    """
     is_random = "~" in line.entry.line[: line.entry.user_at]
     has_random_delay = (
         crontab.host.cron.supports_random and line.entry.settings.get("RANDOM_DELAY", "0") != "0"
@@ -94,6 +106,9 @@ def check_summer_time(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs that lose runs when daylight saving time begins.
 
     Cron starts all runs of the skipped hour at once, and `leader once` treats them as a single run.
+
+    Finding `crontab-summer-time`: The job is due in the hour that summer time skips or repeats, so a run can
+    be lost or start twice on that day.
     """
     cron, skipped = crontab.host.cron, crontab.host.skipped_minutes  # empty in a zone without summer time
     # Cron catches up only on fixed times, such as `0,30 2 * * *`, and not under CRON_TZ.
@@ -147,6 +162,9 @@ def check_overlap(crontab: ParsedCrontab) -> Findings:
 
     Some implementations do not start a job while its previous run is still active. Without that option,
     the other nodes would report the skipped run as missed.
+
+    Finding `crontab-overlap`: This cron does not start a line that is still running. Without
+    `LEADER_OVERLAP=skip`, such a run is reported as missed.
     """
     cron = crontab.host.cron
     lines = [

@@ -61,7 +61,11 @@ MIN_SIMILARITY = 0.85
 
 @rule(Scope.FILE)
 def check_socket(crontab: ParsedCrontab) -> Findings:
-    """Report the first line that will not find the running agent's socket. One setting repairs them all."""
+    """Report the first line that will not find the running agent's socket. One setting repairs them all.
+
+    Finding `crontab-socket`: The agent listens on another socket than the one that cron jobs use, so they do
+    not run. Set `LEADER_SOCKET` in the crontab.
+    """
     socket, supports_variables = crontab.host.socket, crontab.host.cron.supports_variables
     # `socket` is empty unless exactly one agent runs. BusyBox's cron does not pass crontab variables on.
     for line in crontab.lines if socket else ():
@@ -81,7 +85,13 @@ def check_socket(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.SETTINGS)
 def check_variables(crontab: ParsedCrontab, setting: CrontabVariable) -> Findings:
-    """Report variables that cron ignores or misreads."""
+    """Report variables that cron ignores or misreads.
+
+    Finding `crontab-path-unexpanded`: `PATH=` contains a variable such as `$PATH`, which cron does not
+    expand.
+    Finding `crontab-zone-ignored`: This cron does not apply the file's `CRON_TZ=` or `TZ=` to the schedules,
+    so the jobs start by its own time zone.
+    """
     cron = crontab.host.cron
     if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
         # `PATH=/opt/bin:$PATH` can be corrected with the usual directories. `PATH=$HOME/bin` cannot.
@@ -119,6 +129,9 @@ def check_assignments_without_shell(crontab: ParsedCrontab, line: CrontabLine) -
 
     In `LEADER_MAX_RUN=1h leader is-leader && job`, it is surely meant for the guard, so it is critical. Any
     other, as in `leader is-leader && LEADER_MAX_RUN=1h job.sh`, may be meant for a script.
+
+    Finding `crontab-setting-ignored`: A `LEADER_` setting or a retry delay has no effect: it is in the wrong
+    place, has an invalid value, or does not apply to this line.
     """
     # leader-once reads the settings if it is the line's shell (`line.job`), or if the line calls it itself.
     if line.script is None or line.job or ONCE_SHELL in line.entry.line:
@@ -198,7 +211,11 @@ def check_once_variables(crontab: ParsedCrontab) -> Findings:
 
 @rule(Scope.FILE)
 def check_inherited_parents(crontab: ParsedCrontab) -> Findings:
-    """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone."""
+    """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone.
+
+    Finding `crontab-parent-inherited`: `LEADER_NEEDS` is on a line of its own, so every job below it waits
+    for those jobs, not only the next one.
+    """
     # It affects only the lines below it that run under SHELL=leader-once (`line.job`). An empty value resets
     # it, and `check_once_variables` reports a cron that does not pass variables on.
     last_number = max((line.number for line in crontab.lines if line.job), default=0)
@@ -345,7 +362,11 @@ def check_spaced_assignments(_crontab: ParsedCrontab, line: CrontabLine) -> Find
 
 @rule(Scope.FILE)
 def check_variable_names(crontab: ParsedCrontab) -> Findings:
-    """Report unknown or misspelled LEADER_* variable names, unless the crontab's own commands use them."""
+    """Report unknown or misspelled LEADER_* variable names, unless the crontab's own commands use them.
+
+    Finding `crontab-setting-unknown`: A variable looks like a setting of leader, but is misspelt or is not
+    for crontabs, so it is ignored.
+    """
     known = KNOWN_VARIABLES | set(VARIABLE_REFERENCE.findall(crontab.text))
     names = [(setting.number, setting.name) for setting in crontab.crontab.settings]
     names += [(line.number, name) for line in crontab.guarded for name in line.assignments]

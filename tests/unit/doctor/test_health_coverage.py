@@ -12,10 +12,10 @@ import pytest
 from leader.doctor.cron.lint import ADVISORY_RULES, critical_findings
 from leader.jobs.crontab.crontab_file import load_crontab
 from leader.jobs.crontab.draft import load_draft
-from leader.manual.findings import finding_codes
 from leader.problems.crontab_problems import DESCRIPTIONS
 from leader.redis_client.error_replies import RedisFailureKind
 from tests.support.doctor import check_text
+from tests.support.finding_codes import finding_codes
 from tests.support.node import PROJECT
 from tests.support.pages import blocks
 from tests.unit.doctor.crontab_cases import CASES, HOST

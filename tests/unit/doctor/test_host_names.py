@@ -9,8 +9,8 @@ from leader.cli.doctor import format_report
 from leader.doctor import DoctorFinding
 from leader.doctor.probe import RedisClockOffset
 from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.manual.findings import finding_codes
 from leader.model.cron_readiness import CronReadiness, CronReadinessReport
+from tests.support.finding_codes import finding_codes
 from tests.unit.display.health_examples import verdict_of
 from tests.unit.display.rendering import render
 from tests.unit.doctor.cluster_faults import (

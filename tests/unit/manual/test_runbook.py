@@ -3,6 +3,8 @@
 import re
 
 from leader.manual.chapter import read_chapter
+from leader.manual.findings import finding_descriptions
+from tests.support.finding_codes import finding_codes
 from tests.support.node import PROJECT
 from tests.support.pages import REFERENCE
 
@@ -14,19 +16,18 @@ def rows(chapter: str) -> dict[str, str]:
     return {name: text for names, text in cells for name in re.findall(r"`([^`]+)`", names)}
 
 
-def test_reference_lists_finding_codes_from_every_source() -> None:
-    """These come from a rule, the command, a server's error, an incident and the agent's scan."""
-    listed = set(
-        re.findall(r"`([a-z-]+)`", REFERENCE.read_text().partition("#### Findings")[2].partition("\n#")[0])
-    )
-    codes = (
-        "crontab-percent",
-        "configuration-broken",
-        "instance-replica",
-        "agent-frozen",
-        "crontab-not-reloaded",
-    )
-    assert listed.issuperset(codes)
+def test_each_finding_code_has_exactly_one_description() -> None:
+    """A new rule needs a paragraph such as "Finding `crontab-sudo`: What it means." in its docstring."""
+    assert [code for code, _ in finding_descriptions()] == sorted(finding_codes())
+
+
+def test_reference_describes_each_finding_in_whole_sentences() -> None:
+    """A description that spans several lines of its docstring is not cut off."""
+    table = REFERENCE.read_text().partition("| code | meaning |\n| --- | --- |\n| `agent-absent`")[2]
+    described = rows("doctor")
+    for code in finding_codes():
+        assert re.fullmatch(r"[A-Z`].+\.", described[code]), code
+        assert f" | {described[code]} |\n" in table, code
 
 
 def test_runbook_lists_exactly_the_prometheus_alerts() -> None:
