@@ -53,7 +53,7 @@ def setup(  # noqa: PLR0913 - one parameter for each option
     install: bool = typer.Option(
         False,
         "--install-service",
-        help="After pip: install or refresh the user, commands, units and launcher.",
+        help="After pip: install or refresh the user, commands, units and the cron line for late runs.",
     ),
 ) -> None:
     """Add this machine to a cluster, and start a Redis server on it if the cluster needs one here.
