@@ -32,3 +32,18 @@ def test_agent_does_not_import_cli_libraries(tmp_path: Path, monkeypatch: pytest
     assert code == 0
     assert "leader.agent.agent" in modules
     assert not {"typer", "click", "pydantic", "rich", "textual"} & set(modules)
+
+
+def test_agent_does_not_import_unused_modules_of_its_libraries() -> None:
+    """They take 5 MB. The unknown argument ends the agent after its imports."""
+    script = """if True:
+        import atexit, sys
+        from leader.__main__ import main
+        atexit.register(lambda: print(*sys.modules))
+        main()
+    """
+    command = [sys.executable, "-c", script, "agent", "unknown"]
+    modules = set(subprocess.run(command, capture_output=True, text=True, check=False).stdout.split())
+    assert {"redis.asyncio.connection", "prometheus_client.exposition"} <= modules
+    unused = {"redis.cluster", "redis.asyncio.client", "redis.commands.core", "prometheus_client.metrics"}
+    assert modules & unused == set()
