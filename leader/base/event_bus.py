@@ -17,6 +17,7 @@ class AgentEventBus:
 
     def __init__(self, node: str) -> None:
         self._node = node
+        self._clients: list[EventListener] = []
         self._listeners: list[EventListener] = []
         self.recent: deque[AgentEvent] = deque(maxlen=MAX_RECENT_EVENTS)
 
@@ -25,9 +26,16 @@ class AgentEventBus:
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
 
+    def subscribe_client(self, send: EventListener) -> Callable[[], None]:
+        """Like `subscribe`, for a function that only sends the event to another process.
+
+        Clients are notified first, so that they can react while the agent logs and records the event.
+        """
+        self._clients.append(send)
+        return lambda: self._clients.remove(send)
+
     def publish(self, event: str, message: str, *, level: int = logging.INFO, **fields: object) -> None:
         """Log an event with its message and fields, and notify all subscribers."""
-        log.log(level, message, extra={"event": event, "fields": fields})
         change: AgentEvent = {
             "event": event,
             "node": self._node,
@@ -35,5 +43,8 @@ class AgentEventBus:
             "at": clock.utc_iso(clock.wall_ms()),
         }
         self.recent.append(change)
+        for send in tuple(self._clients):
+            send(change)
+        log.log(level, message, extra={"event": event, "fields": fields})
         for listener in tuple(self._listeners):
             listener(change)

@@ -47,6 +47,15 @@ async def test_read_routes_respond_from_real_components(router: Router) -> None:
     assert failing == dict.fromkeys(("/leader", "/v1/elections/{election}/leader", "/readyz"), 503)
 
 
+async def test_event_stream_is_notified_before_the_agents_components(agent: Agent, router: Router) -> None:
+    """A client need not wait until the agent has recorded a new leadership."""
+    calls = []
+    agent.event_bus.subscribe(lambda _event: calls.append("component"))
+    router.respond(HttpRequest("GET", "/v1/events")).subscribe(lambda _event: calls.append("stream"))
+    agent.event_bus.publish("unbarred", "this node can become leader again")
+    assert calls == ["stream", "component"]
+
+
 async def test_route_uses_component_that_was_replaced_after_registration(
     agent: Agent, router: Router
 ) -> None:
