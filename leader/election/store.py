@@ -13,6 +13,7 @@ their data.
 """
 
 import asyncio
+import contextlib
 import json
 import os
 import threading
@@ -159,6 +160,11 @@ class ResumableLeaseStore:
                 # The leases are gone, but their `on_lost` hooks must still run, even after another crash.
                 self._write()
         return dict(self._holders)
+
+    def prepare(self) -> None:
+        """Create the file after `load`, so that a takeover only has to overwrite it, which is faster."""
+        with contextlib.suppress(OSError):  # `save` tries again, and its caller logs the error
+            self._write()
 
     def save(self, election: str, holders: tuple[LeaseHolder, ...]) -> None:
         """Save the leases that a restarted agent may resume in an election, replacing earlier ones.

@@ -10,6 +10,7 @@ from leader.base.durations import SECOND_NS
 from leader.election.rules.coordinator import ElectionWithdrawn
 from leader.election.rules.events import LeadershipEndCause, LeaseClaimBlockReason, LeaseClaimsBlocked
 from leader.election.shutdown import ShutdownPlan
+from leader.election.store import HOLDERS_FILE
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.agent.offline_agent import offline_agent, register_node_b
 
@@ -22,6 +23,12 @@ async def test_node_that_becomes_fit_does_not_contend_in_election_removed_by_rel
         agent.driver.feed("dropped", ElectionWithdrawn("it was removed from this node's configuration"))
         agent.eligibility.allow(LeadershipEndCause.UNFIT)
         assert {name for name, elector in agent.driver.electors.items() if elector.allowed} == {"kept"}
+
+
+async def test_follower_has_a_holder_file_before_its_first_takeover(tmp_path: Path) -> None:
+    """A takeover then only overwrites it."""
+    with offline_agent(tmp_path):
+        assert (tmp_path / HOLDERS_FILE).is_file()
 
 
 async def test_agent_is_starting_until_it_has_read_the_records_and_the_nodes(agent) -> None:

@@ -95,6 +95,24 @@ def test_saving_no_holders_erases_only_that_election(tmp_path: Path) -> None:
     assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {"reports": HELD}
 
 
+def test_first_save_overwrites_the_prepared_holder_file_in_place(tmp_path: Path) -> None:
+    """Creating the file would delay the takeover."""
+    store = ResumableLeaseStore(tmp_path, resume_scope(tmp_path))
+    store.prepare()
+    inode = (tmp_path / "holders.json").stat().st_ino
+    store.save("default", HELD)
+    assert (tmp_path / "holders.json").stat().st_ino == inode
+
+
+def test_preparing_the_holder_file_keeps_the_resumable_holders(tmp_path: Path) -> None:
+    """The agent may crash again before it has resumed them."""
+    ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).save("default", HELD)
+    store = ResumableLeaseStore(tmp_path, resume_scope(tmp_path))
+    store.load()
+    store.prepare()
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {"default": HELD}
+
+
 def test_holder_file_from_another_boot_is_deleted(tmp_path: Path) -> None:
     """After a reboot nothing is resumed, and the file is gone."""
     ResumableLeaseStore(tmp_path, resume_scope(tmp_path, "an earlier boot")).save("default", HELD)
