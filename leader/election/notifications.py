@@ -172,7 +172,7 @@ class HandoverAnnouncer:
         """Set up the announcer. `feed` passes events to the election state machines.
 
         `workers` contains one worker per Redis server; the caller may add them after this call.
-        `on_other_successor` is called when a handover between two other nodes is announced.
+        `on_other_successor` is called when a handover to another node is announced, even by this node.
         """
         self._node = node
         self._workers = workers
@@ -181,7 +181,7 @@ class HandoverAnnouncer:
         self._timeout_ns = timeout_ns
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def announce(self, successors: Mapping[str, str]) -> None:
+    def announce(self, successors: Mapping[str, str]) -> None:
         """Notify the next leaders of a coming handover, so that they can prepare.
 
         `successors` maps election names to node names. One low-latency Redis server carries the message, so
@@ -190,10 +190,11 @@ class HandoverAnnouncer:
         worker = next(filter(_has_low_latency, self._workers.values()), None)
         if not successors or worker is None:
             return
-        task = asyncio.create_task(self._send(worker, HandoverAnnouncement(self._node, successors)))
+        # The eager start sends the announcement now, and so before the release.
+        announcement = HandoverAnnouncement(self._node, successors)
+        task = asyncio.create_task(self._send(worker, announcement), eager_start=True)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        await asyncio.sleep(0)  # lets the announcement leave before the release
 
     def on_announcement(self, elections: Iterable[str], announcement: HandoverAnnouncement) -> None:
         """Handle a leader's advance notice that it will hand over its leadership.
@@ -203,7 +204,7 @@ class HandoverAnnouncer:
         ours = [election for election in elections if announcement.successors.get(election) == self._node]
         if ours:
             self._feed([(election, HandoverAnnounced()) for election in ours])
-        elif announcement.node != self._node:
+        else:
             self._on_other_successor()
 
     async def _send(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:

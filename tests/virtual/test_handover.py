@@ -9,6 +9,7 @@ from functools import partial
 
 import pytest
 
+from leader.agent.agent import TAKEOVER_TIME_S
 from leader.api.client import Client
 from leader.cli.top import DashboardSocketClient
 from tests.virtual.failover import IS_LEADER_LINE, ONCE_LINE, leaders, missed_minutes, start_ranked, starts
@@ -183,6 +184,29 @@ def test_wait_of_a_stopping_agent_can_be_interrupted(cluster, interruption):
     INTERRUPTIONS[interruption](a)
     assert cluster.wait_for_process(a.agent).result == 0
     assert cluster.time < WINDOW_END
+
+
+def test_stopping_leader_stays_idle_until_its_successor_has_taken_over(cluster):
+    """Its deregistration and exit would compete with the successor's claim."""
+    a, b = start(cluster)
+    a.agent.signal(signal.SIGTERM)
+    cluster.wait(seconds=TAKEOVER_TIME_S / 2)
+    assert ("this node leads" in b.log, "agent stopped" in a.log) == (True, False)
+    cluster.wait(seconds=TAKEOVER_TIME_S)
+    assert "agent stopped" in a.log
+
+
+@pytest.mark.parametrize("role", ["follower", "leader without a successor"])
+def test_agent_that_hands_nothing_over_stops_without_the_idle_time(cluster, role):
+    """No takeover follows."""
+    a, b = start(cluster)
+    if role != "follower":
+        b.stop_agent()
+        cluster.wait(seconds=10)
+    machine = b if role == "follower" else a
+    machine.agent.signal(signal.SIGTERM)
+    cluster.wait(seconds=TAKEOVER_TIME_S / 2)
+    assert "agent stopped" in machine.log
 
 
 def test_leaders_that_stop_within_one_heartbeat_hand_over_to_a_running_node(cluster):

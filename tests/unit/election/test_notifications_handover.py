@@ -65,13 +65,13 @@ class AnnouncerHarness(RunningWorkers):
 
 @in_virtual_time
 async def test_handover_is_announced_on_the_first_healthy_nearby_server() -> None:
-    """Server x has failed. The release does not wait for the announcement, even if server y hangs."""
+    """Server x has failed. The message is sent within the call, which returns even if server y hangs."""
     harness = AnnouncerHarness()
     for worker in harness.workers.values():
         worker.round_trips.add(MAX_ROUND_TRIP_NS)
     harness.workers["x"].failure = TIMEOUT.failure
     harness.clients["y"].is_hung = True
-    await harness.announcer.announce(SUCCESSORS)
+    harness.announcer.announce(SUCCESSORS)
     assert (harness.announcements(), elapsed_ms()) == ({"y": [HandoverAnnouncement("a", SUCCESSORS)]}, 0)
 
 
@@ -86,7 +86,7 @@ async def test_handover_is_not_announced_without_a_nearby_server_or_a_successor(
     harness = AnnouncerHarness()
     for round_trip_ns in round_trips_ns:
         harness.workers["x"].round_trips.add(round_trip_ns)
-    await harness.announcer.announce(successors)
+    harness.announcer.announce(successors)
     await settle()
     assert harness.announcements() == {}
 
@@ -107,12 +107,12 @@ async def test_operators_choice_is_announced_on_every_responding_server() -> Non
     [
         ("b", {"default": "a", "reports": "c", "unknown": "a"}, [("default", HandoverAnnounced())], 0),
         ("b", SUCCESSORS, [], 1),
-        ("a", SUCCESSORS, [], 0),
+        ("a", SUCCESSORS, [], 1),
     ],
     ids=["successor", "uninvolved", "own announcement"],
 )
 @in_virtual_time
-async def test_successor_prepares_and_uninvolved_node_pauses_its_subscriptions(node, successors, fed, pauses):
+async def test_successor_prepares_and_other_nodes_pause_their_subscriptions(node, successors, fed, pauses):
     """A successor prepares only in the elections that it takes part in and is named for."""
     harness = AnnouncerHarness()
     harness.announcer.on_announcement(ELECTIONS, HandoverAnnouncement(node, successors))
