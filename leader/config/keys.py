@@ -50,7 +50,7 @@ INSTANCES = ConfigKeyDoc(
     "The servers: redis://[USER[:PASSWORD]@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=N]. "
     "valkey:// and valkeys:// mean the same as redis:// and rediss://. "
     "A TLS URL that ends in ?ssl_cert_reqs=none accepts any certificate. "
-    "Three tolerate one failure, five two. Every node must list the same servers, by addresses "
+    "With three servers, one may fail; with five, two. Every node must list the same servers, by addresses "
     "that mean the same server everywhere.",
     """[
 #   "redis://10.0.0.11:6379",
@@ -81,8 +81,8 @@ SECTIONS = (
     ConfigSectionDoc("node", "This machine.", _docs(model.NodeConfig), is_on=True),
     ConfigSectionDoc(
         "quorum",
-        "The Redis (6.2 or later) or Valkey servers, each independent: without Redis Cluster or "
-        "eviction of keys. Only a single server may have replicas.",
+        "The Redis (6.2 or later) or Valkey servers that vote. They must be independent, without Redis "
+        "Cluster, and must not evict keys. Replicas are allowed only if you list just one server.",
         (INSTANCES, *_docs(model.QuorumConfig)),
         is_on=True,
     ),
@@ -93,7 +93,8 @@ SECTIONS = (
     ),
     ConfigSectionDoc(
         "quorum.previous",
-        "Only while you change the servers or the lease: the old values. Leave out what stays the same.",
+        "The old values during a change of the servers or the lease. `leader quorum` writes and removes this "
+        "table. If you edit it yourself, leave out a key that does not change.",
         PREVIOUS,
         is_shown=False,
     ),

@@ -106,8 +106,8 @@ def _differences(view: ClusterStatusView, config: Config) -> Iterator[str]:
         "cluster": (view.cluster, config.cluster),
         "node": (Sentence(t"{view.node:node}"), Sentence(t"{config.node.name:node}")),
         "lease": (format_duration(view.lease_ms), format_duration(config.quorum.held_lease_ms)),
-        "generation": (str(view.generation), str(config.quorum.generation)),
-        "instances": (
+        "settings version": (str(view.generation), str(config.quorum.generation)),
+        "Redis servers": (
             _list_servers(server.name for server in view.instances),
             _list_servers(server.name for server in config.quorum.all_instances),
         ),

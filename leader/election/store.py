@@ -93,7 +93,7 @@ class TermStore:
             self._slots.write(json.dumps(terms))
         except OSError as error:
             message = (
-                f"{self._path} cannot be written ({error.strerror}), so this node claims no leadership: "
+                f"{self._path} cannot be written ({error.strerror}), so this node cannot become leader: "
                 "free up space or make it writable"
             )
             raise TermPersistenceError(message) from error

@@ -114,7 +114,7 @@ def refuse_cluster_wide_key(key: str) -> None:
     """
     if key == "cluster":
         raise UsageError(
-            "nodes with different cluster names would each elect a leader: "
+            "a new name makes a new cluster, without the job history: "
             "to rename the cluster, stop all agents and edit their files"
         )
     if key in QUORUM_OPTIONS:

@@ -69,7 +69,7 @@ def test_term_save_on_full_disk_raises_and_keeps_previous_term(
     store.save("default", 41)
     monkeypatch.setattr(os, "pwrite", no_space)
     store.save("default", 41)
-    with pytest.raises(TermPersistenceError, match="claims no leadership"):
+    with pytest.raises(TermPersistenceError, match="cannot become leader"):
         store.save("default", 42)
     assert TermStore(tmp_path, "c").highest("default") == 41
 
