@@ -13,10 +13,10 @@ PARTLY_USED_PACKAGES = ("redis", "redis.asyncio", "redis.commands", "redis._pars
 def defer_unused_imports() -> None:
     """Import `PARTLY_USED_PACKAGES` without their modules. Call this before anything else imports them.
 
-    The agent needs only redis-py's connections. But `import redis` also loads the clients for clusters and
-    Sentinel and a method for every Redis command, which take 5 MB. With lazy imports in `__init__.py`, a
-    module is loaded only if other code names it. Those modules keep their normal imports, so all that the
-    agent uses is still loaded at its start.
+    For example, the agent needs only redis-py's connections, but `import redis` also loads the clients for
+    clusters and Sentinel, and a method for every Redis command. The unused modules take about 7 MB in all.
+    With lazy imports in `__init__.py`, a module is loaded only if other code names it. All other files keep
+    their normal imports, so everything that the agent uses is still loaded at its start.
     """
     sys.set_lazy_imports("all")
     try:

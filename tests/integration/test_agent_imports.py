@@ -8,7 +8,7 @@ from tests.support.polling import until
 
 
 def test_agent_loads_no_module_of_a_partly_imported_library_after_its_start() -> None:
-    """After an upgrade, such an import would find the files of another version. See `defer_unused_imports`."""
+    """After an upgrade, it would find the files of another version. See `defer_unused_imports`."""
     with unstarted_cluster("a", transport="tcp") as cluster:
         node = cluster.nodes["a"]
         node.environment["PYTHONPROFILEIMPORTTIME"] = "1"

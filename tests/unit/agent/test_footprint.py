@@ -35,7 +35,7 @@ def test_agent_does_not_import_cli_libraries(tmp_path: Path, monkeypatch: pytest
 
 
 def test_agent_does_not_import_unused_modules_of_its_libraries() -> None:
-    """They take 5 MB. The unknown argument ends the agent after its imports."""
+    """They take about 7 MB. The unknown argument ends the agent after its imports."""
     script = """if True:
         import atexit, sys
         from leader.__main__ import main
