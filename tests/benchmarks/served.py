@@ -25,6 +25,7 @@ from redis import Redis
 
 from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
+from leader.base.durations import SECOND_NS
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
 from leader.membership.client import NodeRegistryClient
@@ -42,7 +43,8 @@ SERVERS = 5
 """A node reads the registry from each server in turn, so from this one at every fifth heartbeat."""
 REGISTRY_CLIENT = NodeRegistryClient()
 PARSING_NODE = "p0"
-TIMEOUT_NS = LEASE_S * 10**9 // 10
+TIMEOUT_NS = SECOND_NS
+"""For an emulated heartbeat. It includes the wait for the event loop that all followers share."""
 GOAL = 5.0
 
 
