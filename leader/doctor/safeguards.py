@@ -21,8 +21,8 @@ IMPACTS: dict[str, str] = {
 def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem]) -> Findings:
     """Report the agent's view. A safeguard that is off is only a note, unless `leader health` warns too.
 
-    Finding `safeguard-off`: One of the protections against lost runs, such as a spare leader or alert
-    delivery, would not work now. See `leader status --safeguards`.
+    Finding `safeguard-off`: A protection against lost runs, such as a spare leader or alert delivery, [would
+    not work now](status.md#would-a-failover-work-now). A failure could then stop jobs or go unreported.
     """
     broken = {problem.properties.breaks_safeguard for problem in problems}
     for safeguard in safeguards:
@@ -36,8 +36,9 @@ def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem
 def weakened_finding(problem: Problem, impact: str) -> DoctorFinding:
     """Return one of the agent's problems as a warning, so that it counts for the doctor's exit code.
 
-    Finding `safeguard-weakened`: The agent has noticed a condition that puts the jobs or a failover at risk,
-    such as crontabs that differ between nodes, a full disk or an unfinished change of the Redis servers.
+    Finding `safeguard-weakened`: The agent has noticed a condition under which runs can be lost or a failover
+    can fail, such as crontabs that differ between nodes or a full disk. The finding names the condition and
+    its effect.
     """
     key = ProblemKey(problem.kind, problem.election, problem.node, problem.subject)
     summary, remedy = printable(problem.message), printable(problem.remedy)

@@ -55,7 +55,8 @@ def check_agent(facts: AgentDiagnosticData, version: str, config: Config | None)
 def _absent(error: AgentUnreachable) -> DoctorFinding:
     """Report that the agent does not respond.
 
-    Finding `agent-absent`: No agent answers on this node, so it cannot lead and its guarded jobs do not run.
+    Finding `agent-absent`: No agent answers on this node, so it cannot lead or start guarded jobs. The other
+    nodes can still run them.
     """
     advice = error.advice or "start it: systemctl start leader, or `leader agent`"
     return DoctorFinding(
@@ -70,8 +71,8 @@ def _absent(error: AgentUnreachable) -> DoctorFinding:
 def _version(view: ClusterStatusView, version: str) -> Findings:
     """Compare the running agent with the installed package.
 
-    Finding `agent-version`: The agent runs another version than the installed one: it was not reloaded after
-    an upgrade.
+    Finding `agent-version`: The agent was not reloaded after an upgrade, so it still runs the previous
+    version, without the fixes of the installed one.
     """
     if view.version != version:
         yield DoctorFinding(
@@ -86,8 +87,8 @@ def _version(view: ClusterStatusView, version: str) -> Findings:
 def _configuration(facts: AgentDiagnosticData, view: ClusterStatusView, config: Config) -> Findings:
     """Report differences between the running agent's settings and the configuration file.
 
-    Finding `agent-configuration`: The running agent's settings differ from the file: it was not reloaded, or
-    it reads another file.
+    Finding `agent-configuration`: The running agent was not reloaded after the configuration file changed, or
+    it reads another file. The settings in the file are not in effect.
     """
     if differences := join("; ", _differences(view, config)):
         yield DoctorFinding(
@@ -154,8 +155,8 @@ def _leaderless_elections(view: ClusterStatusView) -> Findings:
 def _jobs(view: ClusterStatusView) -> Findings:
     """Report that the maximum number of tracked jobs is reached, so that each new job evicts another.
 
-    Finding `agent-jobs`: There are as many jobs as the Redis servers keep a record of, so a forgotten job may
-    repeat a run.
+    Finding `agent-jobs`: The cluster has as many jobs as the Redis servers keep a record of. If a job's last
+    start is forgotten, a node that calls late can repeat that run.
     """
     if len(view.jobs) >= MAX_JOBS:
         yield DoctorFinding(
@@ -180,8 +181,10 @@ def _obstacle(node: NodeView, lease_ms: int) -> str:
 def _ineligibility(view: ClusterStatusView) -> Findings:
     """Report that this node cannot become leader because it is paused or fails its health check.
 
-    Finding `agent-paused`: This node is paused, and cannot lead until `leader resume`.
-    Finding `agent-unfit`: This node is unhealthy, and cannot lead until its health check passes.
+    Finding `agent-paused`: This node is paused, so it cannot lead or take over the jobs. If that is intended,
+    there is nothing to do until you run `leader resume`.
+    Finding `agent-unfit`: This node fails its health check, so it cannot lead or take over the jobs. The
+    finding ends when the check passes again.
     """
     if view.pause is not None:
         yield DoctorFinding(
@@ -206,10 +209,12 @@ def _ineligibility(view: ClusterStatusView) -> Findings:
 def _incidents(history: LeadershipHistoryView | None) -> Findings:
     """Report disruptions of this machine in the last hour, such as freezes, suspends and clock jumps.
 
-    Finding `agent-clock-jumped`: This machine's wall clock jumped in the last hour.
-    Finding `agent-frozen`: The agent or this machine stood still for a while in the last hour, for example
-    from overload.
-    Finding `agent-suspended`: This machine was suspended in the last hour.
+    Finding `agent-clock-jumped`: This machine's clock jumped in the last hour, which makes a leader step down
+    and can lose or repeat a run. The finding ends after an hour, but find what set the clock.
+    Finding `agent-frozen`: The agent or this machine stood still in the last hour, as under overload; a long
+    freeze makes a leader step down. The finding ends after an hour, but find the cause.
+    Finding `agent-suspended`: This machine was suspended in the last hour; a long suspend makes a leader step
+    down. The finding ends after an hour, but keep nodes from sleeping.
     """
     for incident in history.incidents if history else ():
         if incident.ms_ago <= RECENT_MS:
@@ -259,12 +264,12 @@ def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
 def _clocks(facts: HostDiagnosticData) -> Findings:
     """Check this machine's clock.
 
-    Finding `host-clock-source`: The kernel uses a slow clock source, often because it found the better one
-    unreliable.
-    Finding `host-unsynchronised`: The kernel reports that this machine's clock is not synchronised, as chrony
-    or systemd-timesyncd would do.
+    Finding `host-clock-source`: The kernel has fallen back to a slow clock source, often because it found the
+    better one unreliable. This does not stop jobs, but the clock that times the lease may be faulty.
+    Finding `host-unsynchronised`: The kernel reports that no time service, such as chrony, synchronises this
+    machine's clock. If it drifts from the other nodes' clocks, a change of leader can lose or repeat a run.
     Finding `host-suspended`: This machine has slept since it booted. A leader that sleeps for longer than the
-    lease loses it.
+    lease loses its leadership; if the machine will not sleep again, there is nothing to do.
     """
     if facts.clock_source in SLOW_CLOCKS:
         yield DoctorFinding(
@@ -300,8 +305,10 @@ def _resources(facts: HostDiagnosticData) -> Findings:
 
     Finding `host-socket`: The user who runs the doctor may not open the agent's socket, so that user's
     guarded jobs do not run.
-    Finding `host-files`: The agent's limit on open files is below 1,024.
-    Finding `host-watchdog`: The configured watchdog device does not exist.
+    Finding `host-files`: The agent may open fewer than 1,024 files. If it reaches that limit, it can neither
+    reconnect to the Redis servers nor answer the guards of jobs.
+    Finding `host-watchdog`: The configured watchdog device does not exist, so nothing resets this machine if
+    it freezes as leader. With `watchdog.mode = "required"`, this node never leads.
     """
     if facts.socket_exists and not facts.may_use_socket:
         yield DoctorFinding(
@@ -333,12 +340,12 @@ def _resources(facts: HostDiagnosticData) -> Findings:
 def _installation(facts: HostDiagnosticData) -> Findings:
     """Check the systemd units and the Python environment.
 
-    Finding `host-unit-disabled`: One of leader's systemd units runs now, but is not enabled, so it will not
-    start at the next boot.
+    Finding `host-unit-disabled`: One of leader's systemd units runs now, but is not enabled. It will not
+    start at the next boot, so the cluster then lacks this machine's agent or Redis server.
     Finding `host-unit-overridden`: The systemd units of an earlier installation with pip override those of
-    the package.
-    Finding `host-environment-unsuitable`: The service's Python environment may fail at the agent's next
-    start, or lets another user become root.
+    the package. They miss the package's upgrades, and crontab scans fail once the pip environment is removed.
+    Finding `host-environment-unsuitable`: The Python environment of the agent's service is unsuitable, and
+    the finding says why. The agent may fail at its next start, or another user could become root through it.
     """
     for unit in facts.disabled_units:
         yield DoctorFinding(

@@ -24,80 +24,105 @@ class RedisFailureKind(StrEnum):
     """The category of a Redis server failure. The doctor reports each as the finding `instance-KIND`."""
 
     NOT_AUTHENTICATED = "not-authenticated"
-    """Finding `instance-not-authenticated`: A Redis server requires a password, and this node sends none."""
+    """Finding `instance-not-authenticated`: A Redis server requires a password, and this node sends none, so
+    the server cannot vote."""
     WRONG_PASSWORD = "wrong-password"  # noqa: S105  a kind of failure
-    """Finding `instance-wrong-password`: A Redis server refuses the password or the user name."""
+    """Finding `instance-wrong-password`: A Redis server refuses the password or the user name, so it cannot
+    vote."""
     NO_PASSWORD_SET = "no-password-set"  # noqa: S105  a kind of failure
-    """Finding `instance-no-password-set`: This node sends a password, but the Redis server has none."""
+    """Finding `instance-no-password-set`: This node sends a password, but the Redis server has none, so it
+    cannot vote."""
     NO_PERMISSION = "no-permission"
-    """Finding `instance-no-permission`: A Redis server denies the ACL user a command, key or channel."""
+    """Finding `instance-no-permission`: A Redis server denies the ACL user a command, key or channel, so it
+    cannot vote."""
     PROTECTED = "protected"
-    """Finding `instance-protected`: A Redis server is in protected mode, and serves only its own machine."""
+    """Finding `instance-protected`: A Redis server is in protected mode, so it cannot vote for nodes on other
+    machines."""
     REPLICA = "replica"
     """Finding `instance-replica`: A Redis server is a replica, so it cannot vote."""
     LOADING = "loading"
-    """Finding `instance-loading`: A Redis server is still loading its data from disk."""
+    """Finding `instance-loading`: A Redis server is still loading its data from disk, and cannot vote yet.
+    That ends by itself."""
     BUSY = "busy"
-    """Finding `instance-busy`: A Redis server is blocked by a script that runs for too long."""
+    """Finding `instance-busy`: A Redis server is blocked by a script that runs for too long, and cannot vote
+    until it ends."""
     OUT_OF_MEMORY = "out-of-memory"
-    """Finding `instance-out-of-memory`: A Redis server is full, and refuses writes."""
+    """Finding `instance-out-of-memory`: A Redis server is full and refuses writes, so it cannot vote."""
     CANNOT_SAVE = "cannot-save"
-    """Finding `instance-cannot-save`: A Redis server refuses writes because it cannot save to its disk."""
+    """Finding `instance-cannot-save`: A Redis server refuses writes because saving to its disk fails, so it
+    cannot vote."""
     TOO_FEW_REPLICAS = "too-few-replicas"
-    """Finding `instance-too-few-replicas`: A Redis server refuses writes because of
-    `min-replicas-to-write`."""
+    """Finding `instance-too-few-replicas`: A Redis server refuses writes because of `min-replicas-to-write`,
+    so it cannot vote."""
     CLUSTER = "cluster"
     """Finding `instance-cluster`: A Redis server is part of a Redis Cluster, so it cannot vote."""
     SENTINEL = "sentinel"
     """Finding `instance-sentinel`: An address leads to a Sentinel, which stores no data and cannot vote."""
     INCOMPLETE_INFO = "incomplete-info"
-    """Finding `instance-incomplete-info`: A Redis server's `INFO` lacks a field that each vote must check."""
+    """Finding `instance-incomplete-info`: A Redis server's `INFO` lacks a field that each vote must check, so
+    it cannot vote."""
     EVICTS = "evicts"
     """Finding `instance-evicts`: A Redis server's `maxmemory-policy` could evict leases, so it cannot
     vote."""
     SCRIPT_FORGOTTEN = "script-forgotten"
-    """Finding `instance-script-forgotten`: A Redis server forgets scripts at once, as some proxies do."""
+    """Finding `instance-script-forgotten`: A Redis server forgets scripts at once, as some proxies do, so it
+    cannot vote."""
     SCRIPT_WRITES = "script-writes"
-    """Finding `instance-script-writes`: A Redis server does not let scripts write after calling `TIME`."""
+    """Finding `instance-script-writes`: A Redis server does not let scripts write after calling `TIME`, so it
+    cannot vote."""
     KEY = "key"
-    """Finding `instance-key`: One of leader's Redis keys holds data of another program or a newer version."""
+    """Finding `instance-key`: One of leader's keys on a Redis server holds data of another program or a newer
+    version, so that server cannot vote."""
     TOO_MANY_CLIENTS = "too-many-clients"
-    """Finding `instance-too-many-clients`: A Redis server has reached `maxclients`, and refuses this node."""
+    """Finding `instance-too-many-clients`: A Redis server has reached `maxclients` and refuses new
+    connections, so it cannot vote for an agent that has to reconnect."""
     UNKNOWN_COMMAND = "unknown-command"
-    """Finding `instance-unknown-command`: A Redis server lacks or blocks a command that leader needs."""
+    """Finding `instance-unknown-command`: A Redis server lacks or blocks a command that leader needs, so it
+    cannot vote."""
     DATABASE = "database"
-    """Finding `instance-database`: A Redis server has no database with the number in its URL."""
+    """Finding `instance-database`: A Redis server has no database with the number in its URL, so it cannot
+    vote."""
     UNEXPECTED = "unexpected"
-    """Finding `instance-unexpected`: A Redis server sent an error, or has a mode, that leader does not
-    know."""
+    """Finding `instance-unexpected`: A Redis server sent an error, or has a mode, that leader does not know,
+    so it cannot vote."""
     PROTOCOL = "protocol"
-    """Finding `instance-protocol`: What answers at a Redis server's address does not speak its protocol."""
+    """Finding `instance-protocol`: What answers at a Redis server's address does not speak the Redis
+    protocol, so it cannot vote."""
     CERTIFICATE = "certificate"
-    """Finding `instance-certificate`: A Redis server's certificate is untrusted, has expired or expires
-    within 14 days, or the server wants another client certificate."""
+    """Finding `instance-certificate`: A Redis server's certificate is untrusted or has expired, or the server
+    wants another client certificate, so it cannot vote. The doctor also warns 14 days before the expiry."""
     PLAIN_PORT = "plain-port"
-    """Finding `instance-plain-port`: A `rediss://` URL leads to a port that does not answer in TLS."""
+    """Finding `instance-plain-port`: A `rediss://` URL leads to a port that does not answer in TLS, so that
+    server cannot vote."""
     TLS = "tls"
-    """Finding `instance-tls`: The TLS handshake with a Redis server failed."""
+    """Finding `instance-tls`: The TLS handshake with a Redis server failed, so it cannot vote."""
     UNUSABLE_FILE = "unusable-file"
-    """Finding `instance-unusable-file`: This node cannot use a certificate or key file of `quorum.tls`."""
+    """Finding `instance-unusable-file`: This node cannot use a certificate or key file of `quorum.tls`, so
+    the servers that need TLS cannot vote for it."""
     REFUSED = "refused"
-    """Finding `instance-refused`: A Redis server refuses connections: it is stopped, or the URL is wrong."""
+    """Finding `instance-refused`: A Redis server refuses connections, so it cannot vote. It is stopped, or
+    its URL is wrong."""
     UNREACHABLE = "unreachable"
-    """Finding `instance-unreachable`: The network cannot reach a Redis server's address."""
+    """Finding `instance-unreachable`: The network cannot reach a Redis server's address, so it cannot
+    vote."""
     NAME_NOT_FOUND = "name-not-found"
-    """Finding `instance-name-not-found`: A Redis server's host name does not resolve on this node."""
+    """Finding `instance-name-not-found`: A Redis server's host name does not resolve on this node, so it
+    cannot vote."""
     RESOLVER_HUNG = "resolver-hung"
-    """Finding `instance-resolver-hung`: The lookup of a Redis server's host name timed out."""
+    """Finding `instance-resolver-hung`: The lookup of a Redis server's host name timed out, so it cannot
+    vote."""
     NO_SOCKET = "no-socket"
-    """Finding `instance-no-socket`: There is no Unix socket at the path in a Redis server's URL."""
+    """Finding `instance-no-socket`: There is no Unix socket at the path in a Redis server's URL, so it cannot
+    vote."""
     SOCKET_FORBIDDEN = "socket-forbidden"
-    """Finding `instance-socket-forbidden`: This user may not open a Redis server's Unix socket."""
+    """Finding `instance-socket-forbidden`: The user who runs the doctor may not open a Redis server's Unix
+    socket. If the agent's user may not either, that server cannot vote."""
     CONNECTION_LOST = "connection-lost"
-    """Finding `instance-connection-lost`: A Redis server closed the connection, as in a restart."""
+    """Finding `instance-connection-lost`: A Redis server closed the connection, and cannot vote until it
+    accepts a new one. If it was only restarting, that ends by itself."""
     TIMEOUT = "timeout"
-    """Finding `instance-timeout`: A Redis server did not accept the connection, or did not answer, in
-    time."""
+    """Finding `instance-timeout`: A Redis server did not accept the connection or answer in time, so it
+    cannot vote."""
 
 
 class FailureTemplate(NamedTuple):

@@ -55,7 +55,8 @@ PIPE_OR_REDIRECT = re.compile(r"\s*(?:\|(?!\|)|[\d&]*[<>])")
 def check_percent(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report unescaped % characters that truncate a command.
 
-    Finding `crontab-percent`: A command has a `%` without a backslash before it. Cron ends the command there.
+    Finding `crontab-percent`: A command has a `%` without a backslash before it. Cron ends the command there,
+    so the job fails or runs only in part.
     """
     if line.stray_percents:
         summary = "the command has a % with no backslash before it"
@@ -69,7 +70,7 @@ def check_syntax(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report shell syntax errors.
 
     Finding `crontab-syntax`: The shell cannot run the command, for example because of an unclosed quote or a
-    space in `LEADER_JOB = x`.
+    space in `LEADER_JOB = x`. The job does not run.
     """
     settings = SETTINGS_OF_COMPOUND.match(line.entry.line, line.entry.start)
     if settings and line.shell == ONCE_SHELL:
@@ -117,7 +118,7 @@ def check_program_paths(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report absolute paths of programs and sourced files that this machine lacks.
 
     Finding `crontab-program-missing`: A program or sourced file that the line names by its absolute path is
-    missing on this machine, or the program is not executable.
+    missing on this machine, or the program is not executable. The job fails if it runs here.
     """
     host, severity = crontab.host, missing_program_severity(crontab)
     missing = [f"executable file {path}" for path in program_paths(line) if not host.has_program(path, "")]
@@ -151,8 +152,8 @@ def check_subcommand(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def check_arguments(crontab: ParsedCrontab) -> Findings:
     """Report `leader` commands in the crontab that have invalid options, job names or election names.
 
-    Finding `crontab-no-command`: A call of `leader once` or `leader run` has no command to run, usually
-    because the `--` before it is missing.
+    Finding `crontab-no-command`: A call of `leader once` or `leader run` has no command, usually because the
+    `--` before it is missing. The job runs nowhere.
     Finding `crontab-refused`: The guard refuses the line because an option, a name or a `LEADER_` setting is
     invalid, so the job runs nowhere.
     """
@@ -201,8 +202,8 @@ def check_once_line(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def check_run_timeout(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report recurring `leader run` calls that wait for leadership without a timeout.
 
-    Finding `crontab-run-unbounded`: A scheduled `leader run` has no `--timeout`, or is a service, so each
-    scheduled run can leave another process waiting.
+    Finding `crontab-run-unbounded`: A scheduled `leader run` has no `--timeout`, or has `--service`. Each
+    scheduled run can add another process that waits for leadership, so they pile up.
     """
     host = crontab.host
     for script, call in line.calls if line.entry.schedule else ():  # an `@reboot` line starts only once
@@ -390,7 +391,8 @@ def _extend_quotes(script: ParsedShellLine, call: ParsedLeaderCommand) -> tuple[
 def check_election(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report elections that are not in the configuration.
 
-    Finding `crontab-election`: The line names an election that is not configured on this node.
+    Finding `crontab-election`: The line names an election that this node does not have, so this node never
+    starts the job. If no node has it, the job runs nowhere.
     """
     requested = [(f"leader {call.name}", call.election) for _, call in line.calls if call.name in GUARDS]
     if line.job and not line.job.error:  # a valid line under SHELL=leader-once
@@ -414,8 +416,8 @@ def check_election(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def check_job_permission(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report users who lack permission to run jobs with `leader once`.
 
-    Finding `crontab-user-refused`: The line's user may not run jobs with `leader once` or `leader-once`. Add
-    the user to `jobs.users`.
+    Finding `crontab-user-refused`: The line's user [may not use](once.md#other-users) `leader once` or
+    `leader-once`, so the job does not run. Add the user to `jobs.users`.
     """
     user = line.entry.user or crontab.owner  # empty for a draft whose owner is unknown
     # After `sudo -u app`, the agent sees that user, and not the line's.

@@ -185,8 +185,9 @@ def _unknown_parents(
     `unrecorded` has the locations of the `is-leader` lines, by name. They record no result that a child could
     wait for. `cluster_names` is None if no running cluster was asked for its jobs.
 
-    Finding `crontab-parent-unknown`: `LEADER_NEEDS` names a job that is unknown, or that is an `is-leader`
-    line, for which no job can wait.
+    Finding `crontab-parent-unknown`: `LEADER_NEEDS` names an unknown job or an `is-leader` line, so the
+    waiting job does not start and raises an alert. If the unknown job is started elsewhere, as by a timer,
+    there is nothing to do.
     """
     known = {job.key[0] for job in jobs}.union(cluster_names or ())
     searched = "in the checked files" if cluster_names is None else "that the cluster knows"
@@ -214,7 +215,8 @@ def _later_parents(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings:
     """Warn of a parent that is due just after its child, as if the child would wait for it.
 
     Finding `crontab-parent-later`: A job is due shortly before the job that its `LEADER_NEEDS` names, so it
-    can start on that job's previous success.
+    can start on that job's previous success, without waiting for the new run. If that is intended, there is
+    nothing to do.
     """
     now_ms, find_delay_ms = clock.wall_ms(), cache(_parent_delay_ms)
 
@@ -262,8 +264,8 @@ def _missing_reruns(jobs: Sequence[JobDefinition], graph: _JobGraph) -> Findings
 
     `LEADER_RERUN=1h` repeats a run that a crash has interrupted, within that window of one hour.
 
-    Finding `crontab-parent-rerun`: A job lacks `LEADER_RERUN`, but the job that it waits for has it. After a
-    crash, only that other job is repeated.
+    Finding `crontab-parent-rerun`: A job lacks `LEADER_RERUN`, but the job that it waits for has it. If a
+    crash interrupts both, only that other job is repeated, and the waiting job's run is lost.
     """
     windows_ms = {job.key: job.settings[RERUN] for job in jobs if job.settings[RERUN]}
     for job in jobs:

@@ -41,7 +41,7 @@ def check_asking_lines(crontab: ParsedCrontab) -> Findings:
     """Report scheduled lines that only ask, unless they use the answer for more than a guard.
 
     Finding `crontab-only-asks`: An `is-leader` line only asks who leads, and does not record its runs. A
-    failover can lose or repeat a run, and nothing reports that.
+    failover can lose or repeat a run without an alert; if the job tolerates that, there is nothing to do.
     """
     lines = {line.number: line for line in crontab.guarded}
     entries = []

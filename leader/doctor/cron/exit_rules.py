@@ -98,7 +98,7 @@ def check_curl(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     Beside another program, curl may only report to a monitor, or that program may check the response.
 
     Finding `crontab-http-error`: The job is a `curl` without `--fail`, so an HTTP error such as 500 counts as
-    a success.
+    a success and raises no alert.
     """
     for _, root in line.job_scripts:
         # One entry for each command that does work. It is empty unless that command is curl. A command

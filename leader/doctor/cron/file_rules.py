@@ -75,8 +75,8 @@ ENCODING_REMEDY = "save it as UTF-8 without a byte-order mark, with LF at line e
 def check_encoding(content: bytes, cron: CronDialect, name: str) -> Findings:
     """Report encodings and line endings that cron misreads.
 
-    Finding `crontab-encoding`: The file is UTF-16, or has a byte-order mark or CR line endings, which cron
-    misreads.
+    Finding `crontab-encoding`: The file is UTF-16, or has a byte-order mark or CR line endings. Cron misreads
+    it, so its jobs may fail or never start.
     """
     finding, remedy = partial(DoctorFinding, CRITICAL, "crontab-encoding"), ENCODING_REMEDY
     if content.startswith(UTF16_MARKS):
@@ -99,7 +99,8 @@ def check_encoding(content: bytes, cron: CronDialect, name: str) -> Findings:
 def check_daemon(crontab: ParsedCrontab) -> Findings:
     """Report that the cron daemon is not running although the crontab has leader-only jobs.
 
-    Finding `crontab-no-cron`: This machine has guarded lines, but no cron daemon is running.
+    Finding `crontab-no-cron`: This machine has guarded lines, but no cron daemon is running. It starts no
+    scheduled jobs, even while it leads.
     """
     if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
         summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
@@ -112,8 +113,8 @@ def check_daemon(crontab: ParsedCrontab) -> Findings:
 def check_file_name(crontab: ParsedCrontab) -> Findings:
     """Report a crontab that cron ignores because of its name, or because it is in another cron's spool.
 
-    Finding `crontab-ignored-name`: Cron ignores the file because of its name, such as `app.cron` in Debian's
-    `/etc/cron.d`, or because of its directory.
+    Finding `crontab-ignored-name`: Cron ignores the file because of its directory or its name, such as
+    `app.cron` in Debian's `/etc/cron.d`. None of its jobs start on this node.
     """
     path, cron = PurePath(crontab.name), crontab.host.cron
     impact = "so no job in it ever starts"
@@ -136,7 +137,7 @@ def check_permissions(crontab: ParsedCrontab) -> Findings:
     copy that mode, but sets the owner.
 
     Finding `crontab-permissions`: Cron ignores the file because of its owner or mode, or because it is a kind
-    of link that cron rejects.
+    of link that cron rejects. None of its jobs start on this node.
     """
     path, cron = PurePath(crontab.name), crontab.host.cron
     is_installed = crontab_owner(crontab.name) is SYSTEM
@@ -188,7 +189,8 @@ def check_links(crontab: ParsedCrontab) -> Findings:
 def check_final_newline(crontab: ParsedCrontab) -> Findings:
     """Report a missing newline at the end of the file.
 
-    Finding `crontab-no-newline`: The last line has no newline at its end, which this cron requires.
+    Finding `crontab-no-newline`: The last line has no newline at its end. Cron ignores that line, and
+    Debian's cron the whole file, so those jobs do not start.
     """
     last, number = crontab.text.rpartition("\n")[2].strip(" \t"), crontab.text.count("\n") + 1
     if last and last[0] != "#" and crontab.host.cron.needs_final_newline:
@@ -202,6 +204,7 @@ def check_file_length(crontab: ParsedCrontab) -> Findings:
     """Report a file with more lines than cron reads.
 
     Finding `crontab-too-long`: The file has more lines, or a command has more bytes, than this cron accepts.
+    Cron ignores the line, and Debian's cron the whole file, so those jobs do not start.
     """
     limit, count = crontab.host.cron.max_lines, crontab.text.count("\n")
     if 0 < limit < count:
@@ -223,8 +226,9 @@ def check_command_length(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def check_invalid_lines(crontab: ParsedCrontab) -> Findings:
     """Report lines that cron cannot parse.
 
-    Finding `crontab-unreadable`: Cron cannot parse a line, such as `export NAME=value`. As a warning, it
-    means that the doctor could not read or check the file.
+    Finding `crontab-unreadable`: Cron cannot parse a line, such as `export NAME=value`, and ignores it;
+    Debian's cron ignores the whole file. As a warning, it only means that the doctor could not read or check
+    the file.
     """
     cron = crontab.host.cron
     for invalid in crontab.crontab.invalid if cron.ignored_on_error else ():
@@ -264,7 +268,7 @@ def check_schedule(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     Some builds of cron accept a range to Sunday, so that is only a warning, unless the line can never fire.
 
     Finding `crontab-schedule`: Cron rejects the schedule or reads it differently than it looks, as with six
-    fields, `5#2` or the range `22-2`.
+    fields, `5#2` or the range `22-2`. The job misses some or all of its intended times.
     Finding `crontab-never`: The schedule matches no time at all, so the job never starts.
     """
     cron, entry = crontab.host.cron, line.entry
@@ -338,7 +342,7 @@ def check_characters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report typographic characters and HTML entities in commands.
 
     Finding `crontab-character`: The line has a typographic quote, a no-break space, an HTML entity or a
-    similar character, as pasted from a web page.
+    similar character, as pasted from a web page. Cron rejects the line, or the shell misreads the command.
     """
     if line.character_fixes:
         first = line.character_fixes[0]
@@ -352,9 +356,9 @@ def check_user(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report missing or unknown users in a system crontab.
 
     Finding `crontab-user-missing`: A line in a system crontab lacks the user name between its schedule and
-    its command.
+    its command. Cron ignores the line, and Debian's cron the whole file, so those jobs do not start.
     Finding `crontab-user-unknown`: The line's user does not exist on this machine, or was created after cron
-    had read the file.
+    had read the file. Cron ignores the line, and Debian's cron the whole file, so those jobs do not start.
     """
     entry = line.entry
     if line.lacks_user:
@@ -416,8 +420,8 @@ def check_late_user(crontab: ParsedCrontab) -> Findings:
 def check_extra_user(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report a user name before `leader` in a crontab that has no user column.
 
-    Finding `crontab-user-extra`: A line in a user's own crontab has a user name before its command, which the
-    shell takes for a program.
+    Finding `crontab-user-extra`: A line in a user's own crontab has a user name before its command. The shell
+    takes the name for a program, so the job does not run.
     """
     script, call = line.calls[0]
     follows_user = len(call.before) == 1 and crontab.host.is_user(call.before[0].text)

@@ -43,7 +43,7 @@ def check_guard_prefix(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report lines such as `flock FILE leader is-leader && job`, whose job runs without the prefix.
 
     Finding `crontab-guard-prefix`: A prefix such as `nice` or `flock FILE` is in front of `leader is-leader`,
-    so it applies to the guard and not to the job.
+    so it applies only to the guard. The job runs without that priority or lock.
     """
     # The correction of an incomplete guard comes first, and changes the same words.
     for script, call in () if line.incomplete_guards else line.calls:

@@ -73,7 +73,7 @@ def check_per_machine_jobs(crontab: ParsedCrontab, line: CrontabLine) -> Finding
     """Report jobs that every machine needs, but that SHELL=leader-once restricts to the leader.
 
     Finding `crontab-every-node`: A guarded line seems to be meant for every node, like log rotation or a disk
-    cleanup, but only the leader runs it.
+    cleanup, but only the leader runs it. If one node is enough, a note needs no action.
     """
     impact = "below SHELL=…/leader-once it runs on only one node, and the others skip it silently"
     remedy = "keep lines for every node and lines for one node in two files, such as /etc/cron.d/cluster"
@@ -139,8 +139,9 @@ def _guarded_cleanups(line: CrontabLine) -> Iterator[str]:
 def check_job_names(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report job names that change with each deploy or look like an option.
 
-    Finding `crontab-job-name`: The job's name starts with a dash, or is generated from a release path and so
-    changes with each deploy.
+    Finding `crontab-job-name`: The job's name starts with a dash, so commands such as `leader jobs` take it
+    for an option. Or it is generated from a release path, so each deploy makes a new job with an empty
+    history.
     """
     if not line.job:
         return
@@ -162,7 +163,8 @@ def check_job_names(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 def check_unguarded(crontab: ParsedCrontab) -> Findings:
     """Report crontab lines that have no leadership check and therefore run on every node.
 
-    Finding `crontab-unguarded`: Some lines have no guard, so every node runs them. That may be intended.
+    Finding `crontab-unguarded`: Some lines have no guard, so every node runs them. If that is intended, as
+    for log rotation, there is nothing to do.
     """
     # The launcher, `leader job catch-up`, needs no guard, and `check_guards_in_scripts` reports a guard
     # inside a script.
@@ -182,8 +184,8 @@ def check_unguarded(crontab: ParsedCrontab) -> Findings:
 def check_mailed_output(crontab: ParsedCrontab) -> Findings:
     """Report the lines whose output cron sends by mail, unless `leader job logs` shows it after a failure.
 
-    Finding `crontab-mailed`: Only cron's mail gets a job's output, so it is lost on a node that cannot send
-    mail.
+    Finding `crontab-mailed`: Only cron's mail gets a job's output, so the output is lost on a node that
+    cannot send mail. If all nodes can, there is nothing to do.
     """
     if not (mailing := [line for line in crontab.lines if _is_mailed(crontab, line)]):
         return

@@ -55,8 +55,8 @@ def find_flock_lines(files: Iterable[CrontabFile]) -> Iterator[tuple[str, str]]:
 def check_flock(crontab: ParsedCrontab) -> Findings:
     """Report `flock` in the line of a job under `leader once`.
 
-    Finding `crontab-flock`: A `leader once` or `leader-once` job uses `flock`, which locks only one node and
-    can cause false alerts. `LEADER_OVERLAP` and `LEADER_LOCK` work across nodes.
+    Finding `crontab-flock`: A `leader once` or `leader-once` job uses `flock`, which locks only one node, so
+    runs on two nodes can overlap. As a warning, it also causes false alerts.
     """
     shared_words = _shared_words(crontab)
     for line in crontab.guarded:

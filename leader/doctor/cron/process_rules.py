@@ -78,8 +78,8 @@ def _check_ampersands(script: ParsedShellLine) -> Findings:
 def check_remote_commands(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report time limits that end only the client of a remote command, such as ssh.
 
-    Finding `crontab-remote-limit`: The job's time limit ends only a client such as `ssh` or `docker exec`,
-    and the remote command keeps running.
+    Finding `crontab-remote-limit`: The job's time limit ends only a client such as `ssh` or `docker exec`.
+    The remote command keeps running, and can overlap with the next run.
     """
     for job, script in recorded_scripts(line):
         for pipeline in _all_pipelines(script.tree):

@@ -59,7 +59,7 @@ def check_truncated_files(crontab: ParsedCrontab, line: CrontabLine) -> Findings
     """Report a file that gets a guarded job's output, but that every node truncates.
 
     Finding `crontab-truncates`: A `> FILE` or `tee FILE` is outside the guard, so every node empties the
-    file, even one that does not run the job.
+    file. On shared storage, a node that does not run the job can erase the leader's output.
     """
     # SHELL=leader-once (`line.job`) guards a whole line with its redirections. And the correction of an
     # incomplete guard, as in `leader once a -- x; y > FILE`, moves the file into the job too.

@@ -56,7 +56,7 @@ def check_pipes(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report pipelines that hide the failure of a job: `backup | gzip` has the exit code of gzip.
 
     Finding `crontab-pipe`: A pipe hides a program's exit code: in `backup | gzip`, the shell goes by that of
-    `gzip` alone.
+    `gzip` alone. If `backup` fails, there is no alert, or the line's later commands still run.
     """
     if _has_pipefail(line):
         return
@@ -136,8 +136,8 @@ def check_filters(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
 
     `job | grep -v OK` fails whenever all is well. The corrected line is shown only if every edit is possible.
 
-    Finding `crontab-filter`: The job's exit code is that of a `grep`, so a run in which it prints no line
-    counts as failed.
+    Finding `crontab-filter`: The job's exit code is that of a `grep`, so a run in which `grep` prints no line
+    counts as failed and raises an alert.
     """
     has_pipefail = _has_pipefail(line)
     for _, root in line.job_scripts:
@@ -215,8 +215,8 @@ def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str
 def check_primary_tests(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report guarded lines that choose their machine themselves, by testing for the database's primary.
 
-    Finding `crontab-primary-test`: A guarded line tests whether this machine is the database's primary, so
-    the job runs nowhere while a standby's node leads.
+    Finding `crontab-primary-test`: A guarded line tests whether this machine is the database's primary. Only
+    the leader runs that test, so the job runs nowhere while the leader is a database standby.
     """
     if _tests_for_primary(line):
         summary = "this line seems to test for the database's primary, so it may be meant for every node"
@@ -240,7 +240,7 @@ def check_conditions(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     the same result on all nodes, so it is offered only for the date.
 
     Finding `crontab-condition`: The job has the form `TEST && COMMAND`, so each run in which the test is
-    false counts as failed.
+    false counts as failed and raises an alert. If you want that alert, there is nothing to do.
     """
     for job, script in recorded_scripts(line):
         tests = list(_final_tests(script.tree))

@@ -33,7 +33,8 @@ def check_retry_redirections(_crontab: ParsedCrontab, line: CrontabLine) -> Find
     """Report a redirection or pipe outside a `leader once` that retries, which all its attempts share.
 
     Finding `crontab-retry-redirect`: A redirection or pipe is outside a `leader once` that retries, so all
-    attempts share it, and the output of a failed attempt stays in it.
+    attempts share it. The file or pipe gets the output of each failed attempt before that of the successful
+    one.
     """
     if line.script and _has_shared_stream(line.script, line.script.tree, is_shared=False):
         summary = "a redirection or pipe is outside a guard that retries"
@@ -75,8 +76,8 @@ def _is_log_program(part: ShellCommand) -> bool:
 def check_retry_delays(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report retries whose delays alone reach the job's next scheduled run.
 
-    Finding `crontab-retry-delay`: The delays between a job's retries add up to at least the time until its
-    next scheduled run.
+    Finding `crontab-retry-delay`: The delays between a job's retries reach its next scheduled run, which
+    cancels the remaining retries. With a lock or `LEADER_OVERLAP=skip`, that run waits or is skipped instead.
     """
     for job in line.once_jobs:
         total_ms = sum(job.retry_delays_ms)

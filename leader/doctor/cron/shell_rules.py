@@ -117,8 +117,8 @@ def check_replaced_shell(crontab: ParsedCrontab) -> Findings:
 
     `SHELL=/bin/bash` directly above the guard looks as if bash ran the jobs, but /bin/sh does.
 
-    Finding `crontab-shell-replaced`: A line such as `SHELL=/bin/bash` has no effect, because that of
-    `leader-once` follows it. Write `LEADER_SHELL=` instead.
+    Finding `crontab-shell-replaced`: A line such as `SHELL=/bin/bash` has no effect, because the `SHELL=` of
+    `leader-once` follows it. The jobs run under `/bin/sh`, where bash syntax can fail.
     """
     for (setting, own_lines), (guard, lines) in pairwise(_shell_sections(crontab)):
         # It has an effect on lines of its own, and /bin/sh is what the guard uses anyway.
@@ -161,6 +161,7 @@ def check_bash_syntax(crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report bash-only syntax in leader-only jobs that will be executed by the dash shell.
 
     Finding `crontab-bash-syntax`: The command uses bash syntax, such as `source` or `&>`, but dash runs it.
+    The job fails, or with `&>` runs in the background, where its failure raises no alert.
     """
     for script, shell in _scripts_with_shells(line):
         syntax = next(_bash_syntax(script), "") if crontab.host.is_dash(shell) else ""

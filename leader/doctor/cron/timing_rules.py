@@ -33,8 +33,8 @@ RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\
 def check_gap(_crontab: ParsedCrontab, line: CrontabLine) -> Findings:
     """Report jobs whose gap is at least as long as the schedule's period, and so suppresses runs.
 
-    Finding `crontab-gap`: The job's gap, the time within which two calls count as one run, is at least the
-    schedule's period, so runs are skipped.
+    Finding `crontab-gap`: `LEADER_GAP` or `--gap`, the time within which two calls count as one run, is at
+    least the schedule's period. Scheduled runs are therefore skipped.
     """
     period_ms = shortest_period_ms(line.entry.schedule)
     for job in line.once_jobs:
@@ -163,8 +163,8 @@ def check_overlap(crontab: ParsedCrontab) -> Findings:
     Some implementations do not start a job while its previous run is still active. Without that option,
     the other nodes would report the skipped run as missed.
 
-    Finding `crontab-overlap`: This cron does not start a line that is still running. Without
-    `LEADER_OVERLAP=skip`, such a run is reported as missed.
+    Finding `crontab-overlap`: This cron does not start a line while its previous run is active. Without
+    `LEADER_OVERLAP=skip`, the run that it leaves out is reported as missed.
     """
     cron = crontab.host.cron
     lines = [

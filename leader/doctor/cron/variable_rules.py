@@ -63,8 +63,8 @@ MIN_SIMILARITY = 0.85
 def check_socket(crontab: ParsedCrontab) -> Findings:
     """Report the first line that will not find the running agent's socket. One setting repairs them all.
 
-    Finding `crontab-socket`: The agent listens on another socket than the one that cron jobs use, so they do
-    not run. Set `LEADER_SOCKET` in the crontab.
+    Finding `crontab-socket`: The agent listens on another socket than the one that this crontab's guards
+    connect to, so this node never starts those jobs.
     """
     socket, supports_variables = crontab.host.socket, crontab.host.cron.supports_variables
     # `socket` is empty unless exactly one agent runs. BusyBox's cron does not pass crontab variables on.
@@ -88,9 +88,9 @@ def check_variables(crontab: ParsedCrontab, setting: CrontabVariable) -> Finding
     """Report variables that cron ignores or misreads.
 
     Finding `crontab-path-unexpanded`: `PATH=` contains a variable such as `$PATH`, which cron does not
-    expand.
-    Finding `crontab-zone-ignored`: This cron does not apply the file's `CRON_TZ=` or `TZ=` to the schedules,
-    so the jobs start by its own time zone.
+    expand. A job fails if it needs a program from those directories.
+    Finding `crontab-zone-ignored`: This cron does not apply the file's `CRON_TZ=` or `TZ=` to the schedules.
+    The jobs start by cron's own time zone, perhaps hours from the intended time.
     """
     cron = crontab.host.cron
     if setting.name == "PATH" and "$" in setting.value and cron.supports_variables:
@@ -130,8 +130,9 @@ def check_assignments_without_shell(crontab: ParsedCrontab, line: CrontabLine) -
     In `LEADER_MAX_RUN=1h leader is-leader && job`, it is surely meant for the guard, so it is critical. Any
     other, as in `leader is-leader && LEADER_MAX_RUN=1h job.sh`, may be meant for a script.
 
-    Finding `crontab-setting-ignored`: A `LEADER_` setting or a retry delay has no effect: it is in the wrong
-    place, has an invalid value, or does not apply to this line.
+    Finding `crontab-setting-ignored`: A `LEADER_` setting or a retry delay is in the wrong place, has an
+    invalid value, or does not apply to this line. The job runs without it, for example without its time
+    limit.
     """
     # leader-once reads the settings if it is the line's shell (`line.job`), or if the line calls it itself.
     if line.script is None or line.job or ONCE_SHELL in line.entry.line:
@@ -213,8 +214,8 @@ def check_once_variables(crontab: ParsedCrontab) -> Findings:
 def check_inherited_parents(crontab: ParsedCrontab) -> Findings:
     """Report `LEADER_NEEDS` on a line of its own, where it looks like a setting of the next job alone.
 
-    Finding `crontab-parent-inherited`: `LEADER_NEEDS` is on a line of its own, so every job below it waits
-    for those jobs, not only the next one.
+    Finding `crontab-parent-inherited`: `LEADER_NEEDS` is on a line of its own, so it applies to every job
+    below it, not only the next one. None of them start if a job that it names fails.
     """
     # It affects only the lines below it that run under SHELL=leader-once (`line.job`). An empty value resets
     # it, and `check_once_variables` reports a cron that does not pass variables on.
@@ -365,7 +366,7 @@ def check_variable_names(crontab: ParsedCrontab) -> Findings:
     """Report unknown or misspelled LEADER_* variable names, unless the crontab's own commands use them.
 
     Finding `crontab-setting-unknown`: A variable looks like a setting of leader, but is misspelt or is not
-    for crontabs, so it is ignored.
+    for crontabs. The job runs as if it were not set.
     """
     known = KNOWN_VARIABLES | set(VARIABLE_REFERENCE.findall(crontab.text))
     names = [(setting.number, setting.name) for setting in crontab.crontab.settings]
