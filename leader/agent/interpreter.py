@@ -6,7 +6,7 @@ import sys
 
 THREAD_SWITCH_INTERVAL_S = 0.0001
 """A fiftieth of the default, so that a thread's disk write does not delay a handover."""
-PARTLY_USED_PACKAGES = ("redis", "redis.asyncio", "redis.commands", "redis._parsers", "prometheus_client")
+PARTLY_USED_PACKAGES = ("redis", "redis.asyncio", "redis.commands", "prometheus_client")
 """Packages whose `__init__.py` imports all their modules, of which the agent needs few."""
 
 
