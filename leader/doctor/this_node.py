@@ -222,7 +222,7 @@ def _incidents(history: LeadershipHistoryView | None) -> Findings:
                 WARNING,
                 f"agent-{incident.kind}",
                 f"{incident.sentence} (at {incident.at})",
-                "a node that freezes for longer than the lease loses leadership",
+                "a leader steps down after a long freeze or a clock jump, since its lease may have expired",
                 INCIDENT_REMEDY,
                 restates=[ProblemKey(ProblemKind.INCIDENT)],
             )
