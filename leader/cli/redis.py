@@ -12,7 +12,8 @@ def redis(
 ) -> None:
     """Run this machine's Redis server in the foreground, for a configuration that `leader setup` wrote.
 
-    It stores nothing on disk, requires TLS and accepts only this cluster's agents. It listens on this
-    machine's listed address, or on all interfaces if no listed address is local.
+    It stores nothing on disk, so it needs no backup. It requires TLS and accepts only this cluster's agents.
+    It listens on this machine's address in quorum.instances. If the machine has none of those addresses, as
+    behind NAT, it listens on all interfaces; use a firewall to restrict that.
     """
     exec_server(retry_temporary_faults(lambda: load_for_redis_server(config or None)))

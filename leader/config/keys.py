@@ -49,9 +49,10 @@ INSTANCES = ConfigKeyDoc(
     "",
     "The servers: redis://[USER[:PASSWORD]@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=N]. "
     "valkey:// and valkeys:// mean the same as redis:// and rediss://. "
-    "A TLS URL that ends in ?ssl_cert_reqs=none accepts any certificate. "
+    "A TLS URL that ends in ?ssl_cert_reqs=none accepts any certificate, even an impostor's, so prefer "
+    "ca_file. "
     "With three servers, one may fail; with five, two. Every node must list the same servers, by addresses "
-    "that mean the same server everywhere.",
+    "that mean the same server everywhere, so not localhost. Change the list with `leader quorum`.",
     """[
 #   "redis://10.0.0.11:6379",
 #   "redis://10.0.1.11:6379",
@@ -82,7 +83,8 @@ SECTIONS = (
     ConfigSectionDoc(
         "quorum",
         "The Redis (6.2 or later) or Valkey servers that vote. They must be independent, without Redis "
-        "Cluster, and must not evict keys. Replicas are allowed only if you list just one server.",
+        "Cluster, and must not evict keys. Replicas are allowed only if you list just one server. "
+        "`leader doctor` checks each server, and says what to change.",
         (INSTANCES, *_docs(model.QuorumConfig)),
         is_on=True,
     ),
