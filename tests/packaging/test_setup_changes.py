@@ -41,6 +41,12 @@ def edit_step(node: Machine, **changes: object) -> str:
     return token_of(node)
 
 
+def wait_until_stored(node: Machine, version: int) -> None:
+    """Wait until the server stores these settings. The colon rules out "0 of 1 Redis server stores …"."""
+    text = f": stores settings version {version}"
+    until(lambda: text in node.run("leader quorum").output, f"version {version} is stored", 60)
+
+
 def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path, bytecode: Path) -> None:
     """The machines use names, and map their own to 127.0.1.1 as Debian does."""
     with bare_machines(deb, bytecode=bytecode) as nodes:
@@ -106,9 +112,7 @@ def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path, bytecode:
         joint = edit_step(first, generation=2, lease="6s", previous={"lease": "5s"})
         first.do("leader setup")
         assert "moves to version 2" in second.do(join_command(joint))
-        until(
-            lambda: "stores settings version 2" in second.run("leader quorum").output, "step 1 is stored", 60
-        )
+        wait_until_stored(second, 2)
         until(
             lambda: second.run("leader quorum").output.count(": uses settings version 2") == 2,
             "both nodes run generation 2",
@@ -119,9 +123,7 @@ def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path, bytecode:
         third.do("systemctl stop leader")
         until(lambda: second.succeeds(join_command(final)), "web3 no longer counts as live", 60)
         first.do("leader setup")
-        until(
-            lambda: "stores settings version 3" in second.run("leader quorum").output, "step 2 is stored", 60
-        )
+        wait_until_stored(second, 3)
         assert "moves to version 3" in third.do(join_command(final))
         assert "stays at version 3" in second.do(join_command(original))
         text = second.do(f"cat {CONFIG}")
