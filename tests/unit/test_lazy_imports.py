@@ -87,7 +87,10 @@ def test_lazy_names_are_types_or_from_modules_that_are_already_loaded(program):
 
 @pytest.mark.parametrize(
     ("command", "mode"),
-    [("status", "all"), ("jobs", "all"), ("agent", "normal"), ("top", "normal"), ("pause", "normal")],
+    [
+        *((command, "all") for command in ("status", "jobs", "job runs")),
+        *((command, "normal") for command in ("agent", "top", "pause", "job logs", "job run")),
+    ],
 )
 def test_only_commands_that_end_at_once_import_everything_lazily(command, mode):
     """The others can outlast an upgrade. The help is printed after the mode is chosen."""
@@ -97,5 +100,5 @@ def test_only_commands_that_end_at_once_import_everything_lazily(command, mode):
         atexit.register(lambda: print(sys.get_lazy_imports()))
         main()
     """
-    output = subprocess.check_output([sys.executable, "-c", code, command, "--help"], cwd=PROJECT, text=True)
-    assert output.splitlines()[-1] == mode
+    arguments = [sys.executable, "-c", code, *command.split(), "--help"]
+    assert subprocess.check_output(arguments, cwd=PROJECT, text=True).splitlines()[-1] == mode
