@@ -223,9 +223,12 @@ def restarted_agents(cluster, leader):
         yield 10
 
 
-@chain_row("holding", "queued", dump_s=400, max_notifications=6)
+@chain_row("holding", "queued", dump_s=400, max_notifications=7)
 def stopped_holder(_cluster, leader):
-    """Its agent is stopped for longer than the lock and the rerun of a machine that was shut down wait."""
+    """Its agent is stopped for longer than the lock and the rerun of a machine that was shut down wait.
+
+    Its return ends the alerts of `billing` and of the chain, in two messages if a check falls between them.
+    """
     leader.stop_agent()
     yield LONG_S
     leader.start_agent()
