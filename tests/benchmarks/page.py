@@ -20,9 +20,6 @@ All nodes and servers run on that one machine, without a network between them. U
 times are medians, memory is resident size, and CPU is a share of one core. "Samples" is the number of
 repetitions, or the time for which a row was observed.
 
-The machine was virtual, and at times its overloaded host withheld more than half of the CPU time that it
-needed. That inflates the worst cases, and probably caused most of the leaderships lost under stress.
-
 `make bench` takes about {minutes} minutes, stores all figures in `data/`, and writes this page. It needs
 root, and the Debian packages etcd-server, etcd-client, nftables and apache2-utils. `RESUME=1` continues an
 interrupted run, provided that the machine and the product's code are the same.

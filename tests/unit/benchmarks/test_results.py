@@ -112,8 +112,7 @@ def test_every_published_row_has_data() -> None:
     for entry in PUBLISHED_ROWS:
         assert entry.step in {run.step for run in results.runs}
         (row,) = (row for row in results.rows if (row.case, row.who) == (entry.case, OWN))
-        # If every lease had a loss under stress, the page says "none" in place of the shortest one.
-        assert entry.figures[0] in {figure.name for figure in row.figures} or row.how.startswith("none: ")
+        assert entry.figures[0] in {figure.name for figure in row.figures}
 
 
 def test_page_compares_with_no_earlier_version() -> None:
