@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from leader.cli.main import COMMANDS
-from tests.packaging.installed import FILE, installed, lead, term, wait_until_leader
+from tests.packaging.installed import COMPILE_TIMEOUT_S, FILE, installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.support.node import PROJECT
 from tests.support.polling import until
@@ -75,7 +75,7 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     # The launcher creates its directory too, if a minute has begun since cron started.
     fresh.do("mkdir -p /var/lib/leader-catch-up")
 
-    fresh.do(f"dpkg --install {SHARED}/next.deb")
+    fresh.do(f"dpkg --install {SHARED}/next.deb", within_s=COMPILE_TIMEOUT_S)
     fresh.wait_for_log("leader", f"version={NEXT}")
     wait_until_leader(fresh)
     assert term(fresh) == before
@@ -100,7 +100,7 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
     lead(fresh)
     before = term(fresh)
     fresh.do(f"echo nonsense = 1 >> {FILE}")
-    result = fresh.run(f"dpkg --install {SHARED}/next.deb")
+    result = fresh.run(f"dpkg --install {SHARED}/next.deb", within_s=COMPILE_TIMEOUT_S)
     assert result.code == 0
     assert "then: systemctl reload leader" in result.stderr
     assert term(fresh) == before
@@ -118,7 +118,7 @@ def test_upgrade_reloads_and_purge_stops_agent_without_systemd(fresh: Machine) -
     fresh.do(f"({places} runuser -u leader -- leader agent > /tmp/agent.log 2>&1 &)")
     until(lambda: fresh.succeeds("leader is-leader"), "the node leads")
     before = term(fresh)
-    fresh.do(f"dpkg --install {SHARED}/next.deb")
+    fresh.do(f"dpkg --install {SHARED}/next.deb", within_s=COMPILE_TIMEOUT_S)
     until(lambda: fresh.succeeds(f"grep -q version={NEXT} /tmp/agent.log"), "the new version runs")
     until(lambda: fresh.succeeds("leader is-leader"), "the reloaded agent leads")
     assert term(fresh) == before

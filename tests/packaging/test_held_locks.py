@@ -21,9 +21,9 @@ FREED_WITHIN_S = 60
 
 
 @pytest.mark.parametrize("units", ["dbus", "cron"], ids=["with D-Bus", "without D-Bus"])
-def test_stop_holds_a_lock_and_poweroff_frees_it(deb: Path, units: str) -> None:
+def test_stop_holds_a_lock_and_poweroff_frees_it(deb: Path, bytecode: Path, units: str) -> None:
     """Like a job of cron, the command outlives its unit, and is killed only after the agent has stopped."""
-    with bare_machines(deb) as nodes:
+    with bare_machines(deb, bytecode=bytecode) as nodes:
         set_up(nodes, servers=3)
         holder = until(lambda: leader_of(nodes), "a node leads")
         holder.do(f"systemctl stop cron dbus.socket dbus; systemctl start {units}")

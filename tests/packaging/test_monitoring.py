@@ -25,9 +25,9 @@ OK, WARNING, CRITICAL = range(3)
 
 
 @pytest.fixture(scope="module")
-def nodes(deb: Path) -> Iterator[list[Machine]]:
+def nodes(deb: Path, bytecode: Path) -> Iterator[list[Machine]]:
     """Three healthy nodes with open ports. The first one runs NRPE, as the user `nagios`."""
-    with bare_machines(deb, ADDRESSES[:3]) as machines:
+    with bare_machines(deb, bytecode=bytecode) as machines:
         for node in machines:
             node.do(f"apt-get install -q -y {SHARED}/{PACKAGE}")
         first = machines[0]

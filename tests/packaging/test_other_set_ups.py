@@ -6,6 +6,7 @@ import pytest
 
 from tests.packaging.bare import ADDRESSES, bare_machines, readme_script
 from tests.packaging.cluster_setup import leader_of
+from tests.packaging.installed import COMPILE_TIMEOUT_S
 from tests.packaging.leadership import make_leader
 from tests.packaging.machine import SHARED
 from tests.packaging.quick_start_steps import (
@@ -45,7 +46,7 @@ def install(nodes):
     for node in nodes:
         start_cron(node)
         node.do("useradd deploy")
-        node.do(readme_script(INSTALL_PACKAGE))
+        node.do(readme_script(INSTALL_PACKAGE), within_s=COMPILE_TIMEOUT_S)
 
 
 def finish_quick_start(nodes):
