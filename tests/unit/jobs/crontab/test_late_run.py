@@ -293,8 +293,8 @@ def test_no_mail_is_sent_without_output_or_recipient(tree, run_late, capfd):
 
 @pytest.mark.parametrize(("code", "is_mailed"), [(0, False), (3, True)])
 def test_line_with_option_n_is_mailed_only_after_a_failure(tree, run_late, monkeypatch, code, is_mailed):
-    """The option is cronie's."""
-    tree.write(f"0 0 * * * {USER} -n leader once report -- true\n")
+    """The option is cronie's, which needs a home directory. The user `nobody` has none."""
+    tree.write(f"HOME=/\n0 0 * * * {USER} -n leader once report -- true\n")
     monkeypatch.setattr(host, "detect_cron", lambda: CRONIE)
     (line,) = read_job_lines(JOBS, JobStatus("report"))
     assert bool(run_late(line, code)) == is_mailed
