@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.child_process import ChildProcess
+from leader.base.libc import call_libc
 from leader.base.paths import choose_client_socket
 from leader.jobs.inventory import scan_client
 from tests.support import debian_host
@@ -21,6 +22,7 @@ MAX_TMPDIR_BYTES = 16
 FALLBACK_TMPDIR = "/tmp"  # noqa: S108 - the tests create private directories in it
 MISSING_DIRECTORY = "/nonexistent/leader"
 SYSTEM_SOCKET = choose_client_socket({})
+PR_SET_DUMPABLE = 4
 
 
 def use_standard_umask() -> None:
@@ -34,6 +36,15 @@ def use_short_temporary_directory() -> None:
     is_open = all(path.stat().st_mode & stat.S_IXOTH for path in (directory, *directory.parents))
     if len(bytes(directory)) > MAX_TMPDIR_BYTES or not is_open:
         os.environ["TMPDIR"] = tempfile.tempdir = FALLBACK_TMPDIR
+
+
+def restore_proc_access() -> None:
+    """Let subprocesses open /proc/PID/fd and /proc/PID/cwd of this process again.
+
+    After a test has called `seteuid`, that needs CAP_SYS_PTRACE, which root lacks in a container. It stays so
+    when the user is changed back. See PR_SET_DUMPABLE in prctl(2).
+    """
+    call_libc("prctl", PR_SET_DUMPABLE, 1, 0, 0, 0)
 
 
 def scan_as_on_debian(monkeypatch: pytest.MonkeyPatch) -> None:

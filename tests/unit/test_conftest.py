@@ -40,6 +40,14 @@ def test_settings():
     assert subprocess.check_output(["sh", "-c", "umask; echo $TMPDIR"]).split() == [b"0022", b"/tmp"]
     assert tempfile.gettempdir() == "/tmp"
 """
+CHANGES_USER = """
+import os, subprocess
+def test_changes_user():
+    os.seteuid(65534)
+    os.seteuid(0)
+def test_child_opens_proc():
+    subprocess.run(["sh", "-c", "cd /proc/$PPID/cwd"], check=True)
+"""
 SIGNALS = """
 import os, signal, subprocess
 import pytest
@@ -150,6 +158,13 @@ def test_umask_and_long_tmpdir_do_not_reach_the_tests(tmp_path: Path) -> None:
     """Nor do they reach the programs that a test starts."""
     prefix = ("sh", "-c", 'umask 077; TMPDIR=$0 exec "$@"', str(tmp_path))
     run = run_pytest({"test_one.py": STANDARD_SETTINGS}, ci=True, prefix=prefix)
+    assert run.returncode == 0, run.stdout
+
+
+@pytest.mark.needs("root")
+def test_change_of_user_does_not_close_proc_to_later_tests() -> None:
+    """Root lacks CAP_SYS_PTRACE here, as in a container."""
+    run = run_pytest({"test_one.py": CHANGES_USER}, ci=True, prefix=("setpriv", "--bounding-set=-sys_ptrace"))
     assert run.returncode == 0, run.stdout
 
 
